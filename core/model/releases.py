@@ -15,7 +15,7 @@ class ReleaseOptions:
     keep_paused: tuple[str, ...] = ()
     """The names of the services whose failure action `pause` is the user's choice, and not the default."""
     timeout: int = 0
-    """If 0, the release fails after a time without progress."""
+    """The deadline of a release with a revert. Any other release fails after a time without progress, but no sooner."""
     message: str = ""
     commit: str = ""
     is_dirty: bool = False

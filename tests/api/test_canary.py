@@ -144,7 +144,6 @@ async def test_stack_rollback_after_a_failed_canary_keeps_the_last_good_version(
 
 
 @pytest.mark.parametrize("flags", [(), ("--force",)])
-@pytest.mark.parametrize("level", [5])
 async def test_stack_rollback_after_a_promotion_needs_no_canary(
     shop: Shop, pyswarm: PyswarmCli, cluster: MemoryCluster, flags: tuple[str, ...]
 ) -> None:

@@ -12,7 +12,7 @@ from core.images import images_of, registry_of
 from core.labels import STACK
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, Service, ServiceSpec
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
-from core.releases import Action, State
+from core.releases import ACTIVE, Action, Revert, State
 from core.sidecars import valid_sidecar
 from manager.control.networks import with_network_ids
 from manager.control.releases.one_shots import ran_to_completion
@@ -147,7 +147,9 @@ def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
 
 def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
     """Return the earlier specs of a release that has not reached a good state, except for what users have changed."""
-    if last.state in (State.SUCCEEDED, State.REVERTED):
+    # As in Swarm, a release without a revert or a timeout counts as good until it fails.
+    is_accepted = last.state in ACTIVE and last.options.revert == Revert.NEVER and not last.options.timeout
+    if last.state in (State.SUCCEEDED, State.REVERTED) or is_accepted:
         return {}
     return {
         member.name: unpacked(last.specs).earlier.get(member.name)

@@ -7,7 +7,7 @@ from core.canary import valid_canary
 from core.clock import SECOND
 from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, UpdateStatus
 from core.model.traffic import RoutingStatus
-from core.releases import Cause, Progress, Revert, State
+from core.releases import NO_LIMIT, Cause, Progress, Revert, State
 from core.sidecars import valid_sidecar
 from core.units import format_duration
 from manager.control.releases.one_shots import busy_one_shots, is_busy
@@ -46,6 +46,12 @@ class Verdict:
     cause: ReleaseCause | None = None
     active_until: int = 0
     """The time (ns) of the last progress, or the end of a planned wait."""
+
+
+def is_past_timeout(release: Release, now: int) -> bool:
+    """Return whether the release's own timeout, if it has one, no longer suspends the usual time limits."""
+    timeout = 0 if release.state == State.REVERTING else release.options.timeout
+    return timeout != NO_LIMIT and now >= release.meta.created_at + timeout
 
 
 def has_mark(release: Release, service: Service | None, is_revert: bool = False) -> bool:
@@ -189,7 +195,7 @@ class Judge:
             return any(slot.failures >= MAX_ATTEMPTS for slot in status.slots)
         starts = (slot.task.failures.since for slot in status.slots if slot.task.failures)
         since = max(sent_at, min(starts, default=self._now))
-        has_limit = not self._release.options.timeout or self._release.state == State.REVERTING
+        has_limit = is_past_timeout(self._release, self._now)
         return is_failing and has_limit and self._now - since >= RETRY_LIMIT
 
     def _failure(self, code: Cause, service: Service, status: ServiceStatus) -> ReleaseCause:

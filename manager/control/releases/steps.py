@@ -11,11 +11,11 @@ from core.ids import IdSource
 from core.images import is_cluster_image
 from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec, TaskState
 from core.model.traffic import RoutingStatus
-from core.releases import NO_LIMIT, Action, Cause, Progress, Revert, Spared, State
+from core.releases import Action, Cause, Progress, Revert, Spared, State
 from manager.control.kinds import writes_of
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
-from manager.control.releases.progress import Judge, Verdict, needs_revert, stalled, target_of
+from manager.control.releases.progress import Judge, Verdict, is_past_timeout, needs_revert, stalled, target_of
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
@@ -140,12 +140,11 @@ def _send_due(
 
 
 def _expired(release: Release, verdicts: dict[str, Verdict], now: int) -> ReleaseCause | None:
-    if release.meta.version == PENDING:
+    if release.meta.version == PENDING or not is_past_timeout(release, now):
         return None
     timeout = 0 if release.state == State.REVERTING else release.options.timeout
-    if timeout:
-        is_late = timeout != NO_LIMIT and now >= release.meta.created_at + timeout
-        return stalled(Cause.DEADLINE, timeout, verdicts) if is_late else None
+    if timeout and release.options.revert != Revert.NEVER:  # without a revert, it ends only the client's wait
+        return stalled(Cause.DEADLINE, timeout, verdicts)
     last = max([release.meta.updated_at, *(verdict.active_until for verdict in verdicts.values())])
     is_late = release.state != State.WAITING and now >= last + PROGRESS_LIMIT
     return stalled(Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts) if is_late else None

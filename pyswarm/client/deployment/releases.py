@@ -3,7 +3,7 @@
 import secrets
 from collections.abc import Mapping
 
-from core.releases import NO_LIMIT, SAFE, SINCE, SWARM, Revert
+from core.releases import NO_LIMIT, SAFE, SINCE, SWARM
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
@@ -89,11 +89,10 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
 
 def settings_of(options: DeployOptions) -> Json:
     """Return the fields that the requests for a release and for a rollback share."""
-    has_deadline = options.timeout and options.revert != Revert.NEVER
     return {
         "Ordered": options.is_safe,
         "Revert": options.revert,
-        "Timeout": options.timeout if has_deadline else NO_LIMIT if options.timeout == 0 else 0,
+        "Timeout": NO_LIMIT if options.timeout == 0 else options.timeout or 0,
         "Message": options.message,
         **sender(),
     }

@@ -192,7 +192,9 @@ class Judge:
             if status.phase in (Phase.PAUSED, Phase.ROLLBACK_PAUSED):
                 return True
         elif not self._is_first:  # in a new stack, a migration may fail until its database has started
-            return any(slot.failures >= MAX_ATTEMPTS for slot in status.slots)
+            # After a short restart delay, the next task may run already, and then only it has the count.
+            earlier = (slot.task.failures.count for slot in status.slots if slot.task.failures)
+            return max([0, *earlier, *(slot.failures for slot in status.slots)]) >= MAX_ATTEMPTS
         starts = (slot.task.failures.since for slot in status.slots if slot.task.failures)
         since = max(sent_at, min(starts, default=self._now))
         has_limit = is_past_timeout(self._release, self._now)

@@ -24,6 +24,7 @@ ALLOWED = {
     "pyswarm/cli/cluster/swarm.py": "Docker's `info` has only texts for the progress of a join",
     "pyswarm/client/compose/repeats.py": _LAYOUT,
     "pyswarm/client/deployment/build_or_pull.py": _FOREIGN,
+    "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
     "pyswarm/client/errors.py": _LAYOUT,
     "pyswarm/client/formatting.py": _LAYOUT,
     "pyswarm/client/hosts/membership.py": "it reads Docker's message from the output of a remote command",

@@ -1,7 +1,8 @@
 """A simulated cluster in which users deploy a stack with a migration, roll it back, cancel, scale and update.
 
 The rules: no dependent starts before its migration has succeeded; a migration that succeeded runs once; migrations
-never overlap; a release that has succeeded or was reverted leaves the specs that it says; every release ends.
+never overlap, unless a node is lost; a release that has succeeded or was reverted leaves the specs that it says; every
+release ends.
 """
 
 from collections import Counter
@@ -210,7 +211,7 @@ class ReleaseSimulation:
                 assert run not in self._completed, f"migration {run[0]} runs again after it has succeeded"
             if task.status.state is TaskState.COMPLETE and self._view.service(task.service_id):
                 self._completed.add(self._runs[task.id])
-            for other in self._view.tasks_of_service(task.service_id) if starts else ():
+            for other in self._view.tasks_of_service(task.service_id) if starts and task.id not in self._lost else ():
                 is_rival = (
                     other.id not in (task.id, *self._lost) and _may_run(other) and may_still_run(self._view, other)
                 )

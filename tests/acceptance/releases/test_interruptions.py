@@ -1,5 +1,7 @@
 """Releases whose client is killed, whose leader loses power, or whose stack others change meanwhile."""
 
+import os
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,6 +18,8 @@ pytestmark = pytest.mark.timeout(600)
 
 ON_WORKER = {"placement": {"constraints": ["node.role==worker"]}}
 """Tasks must outlive the managers that lose power."""
+GATED = "until [ -e /tmp/go ]; do sleep 1; done"
+"""A migration that runs until `finish_migration`."""
 CRASHING = SERVE.replace("exec httpd -f", "httpd") + "; sleep 10; exit 9"
 
 
@@ -62,7 +66,9 @@ def begin(shop: Shop, number: int, services: dict[str, Any]) -> Any:
 
 
 def kill(process: Any) -> None:
-    process.kill()
+    """Kill the command, which is a child of the process that has entered the host."""
+    (child,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+    os.kill(int(child), signal.SIGKILL)
     process.communicate()
 
 
@@ -80,8 +86,18 @@ def migrations(shop: Shop, version: str) -> list[Any]:
     return [task for task in tasks if task["Spec"]["ContainerSpec"]["Args"][-1].endswith(f"# {version}")]
 
 
-def wait_for_migration(shop: Shop, version: str) -> None:
-    wait_for("the migration runs", lambda: [task for task in migrations(shop, version) if _state(task) == "running"])
+def wait_for_migration(shop: Shop, version: str) -> list[Any]:
+    running = ignoring_errors(lambda: [task for task in migrations(shop, version) if _state(task) == "running"])
+    return wait_for("the migration runs", running)
+
+
+def finish_migration(shop: Shop, version: str) -> None:
+    def has_completed() -> bool:
+        shop.cluster.pyswarm("m1", "exec", running["ID"], "sh", "-c", "mkdir -p /tmp; touch /tmp/go", check=False)
+        return "complete" in map(_state, migrations(shop, version))
+
+    (running,) = wait_for_migration(shop, version)
+    wait_for("the migration completes", ignoring_errors(has_completed))
 
 
 def versions(shop: Shop, service: str) -> list[str]:
@@ -94,12 +110,14 @@ def _state(task: Any) -> str:
 
 
 def test_release_is_carried_out_and_reverted_without_its_client_and_with_a_new_leader_in_each_state(shop: Shop) -> None:
-    kill(begin(shop, 2, stack("2", "sleep 60")))
+    kill(begin(shop, 2, stack("2", GATED)))
     wait_for_migration(shop, "2")
-    kill(begin(shop, 3, stack("3", "sleep 30", CRASHING)))
-    for state in ("waiting", "running", "reverting"):
+    kill(begin(shop, 3, stack("3", GATED, CRASHING)))
+    for state, version in (("waiting", "2"), ("running", "3"), ("reverting", "")):
         wait_for_state(shop, 3, state)
         replace_leader(shop.cluster)
+        if version:
+            finish_migration(shop, version)
     result = ended(shop, 3)
     assert (result["State"], result["Cause"]["Code"]) == ("reverted", "task-failed")
     assert [[_state(task) for task in migrations(shop, version)] for version in "23"] == [["complete"], ["complete"]]
@@ -110,12 +128,12 @@ def test_release_is_carried_out_and_reverted_without_its_client_and_with_a_new_l
 
 def test_failed_migration_changes_no_web_task_without_the_client_and_with_a_new_leader(shop: Shop) -> None:
     tasks = shop.running()
-    kill(begin(shop, 2, stack("2", "sleep 15; exit 1")))
+    kill(begin(shop, 2, stack("2", "sleep 8; exit 1")))
     wait_for_migration(shop, "2")
     replace_leader(shop.cluster)
     result = ended(shop, 2)
     assert (result["State"], result["Cause"]["Code"]) == ("reverted", "one-shot-failed")
-    assert (shop.running(), [_state(task) for task in migrations(shop, "2")]) == (tasks, ["failed"])
+    assert (shop.running(), [_state(task) for task in migrations(shop, "2")]) == (tasks, ["failed"] * 3)
 
 
 def test_second_deployment_supersedes_the_first_and_their_migrations_do_not_overlap(shop: Shop) -> None:

@@ -96,7 +96,7 @@ class CertificateKeeper:
 
     def _change_needs(self, service_id: str, before: set[str], after: set[str]) -> None:
         for name in before - after:
-            self._users[name].discard(service_id)
+            self._users.setdefault(name, set()).discard(service_id)
             if not self._users[name]:
                 del self._users[name]
         for name in sorted(after - before):

@@ -1,5 +1,7 @@
 """A stack's releases in a browser, with a cluster in memory."""
 
+import json
+
 import pytest
 from playwright.async_api import Page, expect
 
@@ -14,8 +16,12 @@ pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)
 
 
 async def test_stack_page_lists_releases_cancels_one_and_rolls_back(page: Page, dashboard: Dashboard):
-    async def deploy(version: int, monitor: str = "1s") -> None:
-        file = f"services: {{web: {{image: 'app:{version}', deploy: {{update_config: {{monitor: {monitor}}}}}}}}}"
+    async def deploy(version: int, migrates: bool = False) -> None:
+        services = {"web": {"image": f"app:{version}"}}
+        if migrates:  # the migration never ends
+            services["web"]["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
+            services["migrate"] = {"image": "app"}
+        file = json.dumps({"services": services})
         flags = ("--detach", "--resolve-image=never", "-m", MARKUP, "-c", "-")
         await PyswarmCli(dashboard.path)("stack", "deploy", *flags, "shop", stdin=file)
 
@@ -24,7 +30,7 @@ async def test_stack_page_lists_releases_cancels_one_and_rolls_back(page: Page, 
 
     await deploy(1)
     await deploy(2)
-    await deploy(3, monitor="1h")
+    await deploy(3, migrates=True)
     await open_without_reload(page, "/stack/shop/releases")
     await expect(page.locator("tbody tr", has_text="3 running")).to_contain_text(MARKUP)
     await check_accessibility(page)

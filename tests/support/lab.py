@@ -60,8 +60,8 @@ HOST_NETWORK = ("--network", "host")
 """For services whose network does not matter: containers without a network of their own take half the CPU time."""
 SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
 """Keeps a node ready while its daemon restarts on a slow machine."""
-SWARM_POLICY = ("--release-policy", "swarm")
-"""The policy of an upgraded cluster, with which deployments are quick. Tests of `safe` give their own flag."""
+SWARM_POLICY = ("--release-policy", "swarm", "--release-history", "0")
+"""The settings of an upgraded cluster, with which deployments are quick. Tests of `safe` give their own flags."""
 SILENCE = 10.0
 """With `SLOW_HEARTBEAT`, a node is down after this many seconds without a heartbeat."""
 

@@ -137,5 +137,5 @@ class Shop:
 def safe_cluster(managers: int = 3) -> Iterator[Cluster]:
     """Create a cluster with the policy `safe`, and with a native worker."""
     with new_hosts(managers=managers, workers=1, native=["w1"]) as cluster:
-        cluster.form("--release-policy", "safe", *SLOW_HEARTBEAT)
+        cluster.form("--release-policy", "safe", "--release-history", "5", *SLOW_HEARTBEAT)
         yield cluster

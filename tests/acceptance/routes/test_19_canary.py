@@ -164,7 +164,7 @@ def test_19_second_deployment_replaces_the_canary_and_a_drain_moves_it(shop: Sho
         wait_for("the first canary responds", lambda: shop.versions(URL, 10)["one"])
         shop.start(MANUAL, "two")
         code, output = replaced.result()
-        assert (code, "a user has rolled back or updated the service" in output) == (1, True)
+        assert (code, "was superseded" in output) == (1, True)
         assert set(shop.versions(URL, 10)) == {before, "two"}
 
         (canary,) = (task for task in cluster.running("shop_web") if task.get("Canary"))

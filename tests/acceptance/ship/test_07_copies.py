@@ -155,9 +155,10 @@ class TestOneManager:
         cluster.pyswarm("m1", "image", "prune", "--force", "--min-age", "0s")
         assert sum(image["Name"] == "shop/web" for image in images(cluster)) == 5
         cluster.pyswarm("m1", "image", "prune", "--force", "--min-age", "0s", "--keep", "0")
+        last = cluster.api("m1").get("/pyswarm/stacks/shop/releases")[0]["Number"]
         assert [(image["Digest"], image["UsedBy"]) for image in images(cluster)] == [
             (builds[0]["Digest"], ["the previous spec of service shop_web"]),
-            (builds[1]["Digest"], ["the rollback of stack shop"]),
+            (builds[1]["Digest"], [f"release {last} of stack shop"]),
         ]
         gone = {image["Digest"] for image in builds[2:]}
         for host in cluster.hosts:

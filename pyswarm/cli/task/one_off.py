@@ -11,6 +11,7 @@ from contextlib import ExitStack, suppress
 
 from core.errors import PyswarmError, Unavailable
 from core.log_frames import SYSTEM, framed
+from core.one_offs import INPUT_WINDOW
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.task.terminal import CHUNK, on_terminal, receive, terminal_size, write_output
 from pyswarm.client.connection import Client, Json
@@ -25,6 +26,7 @@ def run_one_off(client: Client, spec: Json, headers: Mapping[str, str], has_comm
     """Run the container of the service spec once, and return its exit code. Raises PyswarmError."""
     body = {"Spec": spec, "HasCommand": has_command, "ConsoleSize": terminal_size() if has_terminal else None}
     writer, reader = client.upgrade("/pyswarm/runs", body, headers)
+    window = threading.Semaphore(INPUT_WINDOW)
     with ExitStack() as terminal:
         for stream, data in receive(reader, is_framed=True):
             if stream != SYSTEM:
@@ -37,7 +39,9 @@ def run_one_off(client: Client, spec: Json, headers: Mapping[str, str], has_comm
                     _forward_signals(client, task_id)
                     if has_terminal:
                         terminal.enter_context(on_terminal(client, f"/containers/{task_id}/resize", is_raw=True))
-                    threading.Thread(target=_send_input, args=[writer], daemon=True).start()
+                    threading.Thread(target=_send_input, args=[writer, window], daemon=True).start()
+                case {"Sent": True}:
+                    window.release()
                 case {"Running": True}:
                     signal.raise_signal(signal.SIGWINCH)  # engines before Docker 23 start without the size
                 case result:
@@ -65,9 +69,9 @@ def _forward_signals(client: Client, task_id: str) -> None:
         signal.signal(number, forward)
 
 
-def _send_input(writer: socket.socket) -> None:
+def _send_input(writer: socket.socket, window: threading.Semaphore) -> None:
     with suppress(OSError):  # the command has ended
-        while data := _read_input():
+        while window.acquire() and (data := _read_input()):
             writer.sendall(framed(_STDIN, data))
         writer.sendall(framed(_STDIN, b""))
 

@@ -28,7 +28,9 @@ is_used() { for file in "$folder"/user.*; do kill -0 "${file##*.}" && return; do
 exec 3<&0
 {
     read -r _
-    while test -e "$folder/works" && sleep "$seconds" && is_used; do :; done
+    test -e "$folder/works" && sleep "$seconds"
+    rm -f -- "$folder/works"
+    while is_used; do sleep 2; done
     "$@"
     rm -rf -- "$folder"
 } <&3 &
@@ -51,6 +53,8 @@ class KeptLogin(SharedLogin):
         self._folder, self._expiry = folder, expiry
         self._user = folder / f"user.{id(self)}.{os.getpid()}"
         self._user.touch()
+        if expiry is None:
+            (folder / _WORKS).stat()  # the expiry removes this file before it looks for users
         super().__init__(address, folder / CONTROL, local)
 
     @classmethod

@@ -101,4 +101,4 @@ async def _output(child: Process) -> AsyncIterator[bytes]:
 
 async def _failure(child: Process) -> str:
     _, errors = await child.communicate()
-    return errors.decode(errors="replace").strip().rpartition("\n")[2] or "the container has ended"
+    return errors.decode(errors="replace").strip().rpartition("\n")[2] or f"exit code {child.returncode}"

@@ -96,6 +96,18 @@ async def task_runs_until_it_is_stopped_and_removed(node: Node) -> None:
 
 
 @case
+async def one_off_task_shows_its_container_and_waits_for_its_client(node: Node) -> None:
+    task = make_task("sh", "-c", "exit 3", open_stdin=True, template={"service_labels": {"pyswarm.one-off": "web"}})
+    task = dataclasses.replace(task, job_iteration=0)
+    node.worker.update([task], [])
+    ready = await node.until(task, TaskState.READY)
+    assert (ready.state, ready.container.pid) == (TaskState.READY, 0)
+    node.worker.tasks[task.id].attached()
+    ended = (await node.until(task, TaskState.COMPLETE)).container
+    assert (ended.container_id, ended.exit_code) == (ready.container.container_id, 3)
+
+
+@case
 async def exit_code_is_reported(node: Node) -> None:
     for code, state in ((0, TaskState.COMPLETE), (3, TaskState.FAILED)):
         task = make_task("sh", "-c", f"exit {code}")

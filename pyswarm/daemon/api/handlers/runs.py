@@ -2,7 +2,9 @@
 
 import asyncio
 import secrets
+from collections.abc import Sequence
 from contextlib import closing, suppress
+from typing import Any
 
 from aiohttp import web
 
@@ -10,7 +12,7 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmEr
 from core.hijack import Connection
 from core.log_frames import STDOUT, SYSTEM, FrameParser, framed
 from core.model import Service, Task, TaskState
-from core.one_offs import LEASE_SECONDS
+from core.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.streams import MAX_DATA, Stream
 from manager.control.one_offs import check_no_second_writer, one_off_spec
 from manager.tasks import ended_by_itself, is_dead, is_wanted
@@ -38,8 +40,9 @@ async def run(request: web.Request) -> web.StreamResponse:
     With `ConsoleSize`, the container has a terminal. `HasCommand` says that the command is not the service's own.
 
     The client's frames are standard input, and an empty one ends it. Besides the output, the client gets frames of
-    stream 3 with a JSON object: `Waiting` with a reason, `TaskID` just before the start, `Running`, and at last
-    `ExitCode`, `Error` or both. The job is removed then, or when the client closes its side of the connection.
+    stream 3 with a JSON object: `Waiting` with a reason, `TaskID` just before the start, `Running`, `Sent` for each
+    frame of input, and at last `ExitCode`, `Error` or both. The job is removed then, or when the client closes its side
+    of the connection. The client should be at most 64 frames ahead of `Sent`.
     """
     cluster, body = control(request), await read_body(request)
     if not isinstance(body, dict) or not is_size(size := body.get("ConsoleSize")):
@@ -68,7 +71,7 @@ class _Session:
         self._node = request.app[NODE]
         self._job = job
         self._reader, self._writer = connection
-        self._stream: asyncio.Future[Stream] = asyncio.get_running_loop().create_future()
+        self._input = asyncio.Queue[bytes](INPUT_WINDOW)
         self._task_id = ""
 
     def tell(self, **fields: object) -> None:
@@ -78,7 +81,7 @@ class _Session:
     async def serve(self) -> dict[str, object]:
         """Return the last message for the client, when the task has ended or the client has gone."""
         work = asyncio.create_task(self._run_task())
-        parts = [work, asyncio.create_task(self._send_input()), asyncio.create_task(self._renew_lease())]
+        parts = [work, asyncio.create_task(self._read_input()), asyncio.create_task(self._renew_lease())]
         try:
             done, _ = await asyncio.wait(parts, return_when=asyncio.FIRST_COMPLETED)
             return (work if work in done else done.pop()).result() or {}
@@ -87,9 +90,7 @@ class _Session:
         except ConnectionError:
             return {}
         finally:
-            for part in parts:
-                part.cancel()
-            await asyncio.gather(*parts, return_exceptions=True)
+            await _cancel(parts)
 
     async def _run_task(self) -> dict[str, object] | None:
         task = await self._wait_for(TaskState.READY)
@@ -107,9 +108,9 @@ class _Session:
         if (await stream.receive()).response.status != 101:
             reason = b"".join([data async for data in stream.data()]).decode(errors="replace")
             raise Unavailable(f"cannot attach to the container: {reason}")
-        self._stream.set_result(stream)
         self.tell(TaskID=self._task_id)
         output, end = asyncio.create_task(self._send_output(stream)), asyncio.create_task(self._wait_for_end())
+        parts = (output, end, asyncio.create_task(self._send_input(stream)))
         try:
             for first in asyncio.as_completed([output, end]):
                 await first
@@ -117,9 +118,7 @@ class _Session:
                     break
             return end.result()
         finally:
-            output.cancel()
-            end.cancel()
-            await asyncio.gather(output, end, return_exceptions=True)
+            await _cancel(parts)
 
     async def _wait_for_end(self) -> Task:
         await self._wait_for(TaskState.RUNNING)
@@ -150,14 +149,19 @@ class _Session:
             self._writer.write(b"".join(framed(*part) for part in parts))
             await self._writer.drain()
 
-    async def _send_input(self) -> None:
-        """Pass the client's input on, until the client has gone."""
+    async def _read_input(self) -> None:
+        """Return when the client has gone. Because of its window, unread input does not hide that."""
         frames = FrameParser()
         while chunk := await self._reader.read(MAX_DATA):
             for _, data in frames.feed(chunk):
-                stream = await self._stream
-                with suppress(PyswarmError):  # the command has ended, or `_send_output` raises the error too
-                    await (stream.send_data(data) if data else stream.end())
+                await self._input.put(data)
+
+    async def _send_input(self, stream: Stream) -> None:
+        with suppress(PyswarmError):  # the command has ended, or `_send_output` raises the error too
+            while data := await self._input.get():
+                await stream.send_data(data)
+                self.tell(Sent=True)
+            await stream.end()
 
     async def _renew_lease(self) -> None:
         while True:
@@ -169,6 +173,12 @@ class _Session:
                 raise FailedPrecondition(f"{self._job.spec.name} was removed") from None
             except PyswarmError:
                 continue  # a new leader begins a new lease
+
+
+async def _cancel(parts: Sequence[asyncio.Task[Any]]) -> None:
+    for part in parts:
+        part.cancel()
+    await asyncio.gather(*parts, return_exceptions=True)
 
 
 def _has_exit_code(task: Task) -> bool:

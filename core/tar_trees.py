@@ -59,7 +59,7 @@ def _pack(folder: int, name: str, path: str, owner: Owner | None) -> Iterator[by
             with _opened(name, _FOLDER, folder) as inner:
                 for child in sorted(os.listdir(inner)):
                     with suppress(FileNotFoundError):  # it was removed meanwhile
-                        yield from _pack(inner, child, child if path == CONTENT else f"{path}/{child}", owner)
+                        yield from _pack(inner, child, f"{path}/{child}", owner)
 
 
 def _pack_file(folder: int, name: str, entry: tarfile.TarInfo, status: os.stat_result) -> Iterator[bytes]:

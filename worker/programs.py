@@ -8,7 +8,7 @@ import asyncio
 import os
 import signal
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from subprocess import PIPE, Popen
 
@@ -40,17 +40,22 @@ class Program:
 
 @asynccontextmanager
 async def started(
-    command: Sequence[str | Path], grace: float, cwd: Path = Path("/"), environment: Mapping[str, str] | None = None
+    command: Sequence[str | Path],
+    grace: float,
+    cwd: Path = Path("/"),
+    environment: Mapping[str, str] | None = None,
+    stdin: int = PIPE,
 ) -> AsyncIterator[Program]:
     """Run the program during the block, in a session without a terminal. Raises OSError.
 
-    Its input stays open and empty. If it still runs after the block, it gets SIGINT, and SIGKILL after `grace` seconds.
+    Without `stdin`, its input stays open and empty. If it still runs after the block, it gets SIGINT, and SIGKILL after
+    `grace` seconds.
     """
     process = Popen(  # noqa: ASYNC220 - it does not wait
-        command, stdin=PIPE, stdout=PIPE, stderr=PIPE, cwd=cwd, env=environment, start_new_session=True
+        command, stdin=stdin, stdout=PIPE, stderr=PIPE, cwd=cwd, env=environment, start_new_session=True
     )
-    assert process.stdin and process.stdout and process.stderr  # noqa: PT018
-    with process.stdin, reading(process.stdout) as stdout, reading(process.stderr) as stderr:
+    assert process.stdout and process.stderr  # noqa: PT018
+    with process.stdin or nullcontext(), reading(process.stdout) as stdout, reading(process.stderr) as stderr:
         program = Program(process, stdout, stderr)
         try:
             yield program

@@ -4,11 +4,12 @@ import asyncio
 import errno
 import json
 import os
+import signal
+import socket
 import sys
-from asyncio.subprocess import PIPE, Process
 from base64 import b64encode
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 from aiohttp import web
 
@@ -20,8 +21,11 @@ from pyswarm.daemon.http.request import flag
 from pyswarm.daemon.native.lookup import running_container
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.process import ProcessId
+from worker.programs import Program, started
 
 _ARCHIVER = (sys.executable, "-P", "-m", "worker.executor.native.archiver")
+_GRACE_SECONDS = 2.0
+"""The time for an interrupted child to remove its incomplete file."""
 _CHUNK = 1 << 16
 _STATUS = {errno.ENOENT: 404, errno.EROFS: 403}
 
@@ -34,10 +38,9 @@ async def archive(request: web.Request) -> web.StreamResponse:
         raise InvalidArgument("give a path in the container")
     user = container.config()["process"]["user"]
     owner = [str(user["uid"]), str(user["gid"])] if flag(request, "copyUIDGID") else []
-    async with _archiver(container, request.method, path, *owner) as child:
-        assert child.stdout is not None
+    async with _archiver(container, request.method, path, *owner) as (child, child_input):
         if request.method == "PUT":
-            await _send_archive(request, child)
+            await _send_archive(request, child_input)
         if not (line := await child.stdout.readline()):
             raise Unavailable(f"the copy was interrupted: {await _failure(child)}")
         if "error" in (result := json.loads(line)):
@@ -49,49 +52,37 @@ async def archive(request: web.Request) -> web.StreamResponse:
 
 
 @asynccontextmanager
-async def _archiver(container: NativeContainer, *arguments: str) -> AsyncIterator[Process]:
-    """Run the child process until the end of the block, or of the container, whose volumes may then move."""
+async def _archiver(container: NativeContainer, *arguments: str) -> AsyncIterator[tuple[Program, socket.socket]]:
+    """Yield the child process and its input. It is killed at the end of the container, whose volumes may then move."""
     process, root = container.state.process, None
-    try:
+    async with AsyncExitStack() as stack:
         with suppress(OSError):
             root = os.open(f"/proc/{container.state.pid}/root", os.O_PATH | os.O_DIRECTORY)
+            stack.callback(os.close, root)
         if root is None or process != ProcessId.of(container.state.pid):
             raise ApiError(409, f"Container {container.id} is not running")
-        child = await asyncio.create_subprocess_exec(
-            *_ARCHIVER, str(root), *arguments, stdin=PIPE, stdout=PIPE, stderr=PIPE, pass_fds=[root]
-        )
-    finally:
-        if root is not None:
-            os.close(root)
+        ours, theirs = map(stack.enter_context, socket.socketpair())
+        command = (*_ARCHIVER, f"/proc/{os.getpid()}/fd/{root}", *arguments)
+        child = await stack.enter_async_context(started(command, _GRACE_SECONDS, stdin=theirs.fileno()))
+        theirs.close()
+        ours.setblocking(False)
 
-    def kill(_: object = None) -> None:
-        with suppress(ProcessLookupError):
-            child.kill()
+        def kill(_: object) -> None:
+            child.signal(signal.SIGKILL)
 
-    container.ended.add_done_callback(kill)
-    try:
-        yield child
-    finally:
-        container.ended.remove_done_callback(kill)
-        kill()
-        await child.communicate()
+        container.ended.add_done_callback(kill)
+        stack.callback(container.ended.remove_done_callback, kill)
+        yield child, ours
 
 
-async def _send_archive(request: web.Request, child: Process) -> None:
-    assert child.stdin is not None
-    try:
-        async for data in request.content.iter_any():
-            with suppress(ConnectionError):  # the child has failed, or has read the end of the archive
-                if not child.stdin.is_closing():
-                    child.stdin.write(data)
-                    await child.stdin.drain()
-    finally:
-        child.stdin.close()
-        await child.wait()  # after an interrupted upload, it removes its incomplete file
+async def _send_archive(request: web.Request, child_input: socket.socket) -> None:
+    async for data in request.content.iter_any():
+        with suppress(ConnectionError):  # the child has failed, or has read the end of the archive
+            await asyncio.get_running_loop().sock_sendall(child_input, data)
+    child_input.shutdown(socket.SHUT_WR)
 
 
-async def _output(child: Process) -> AsyncIterator[bytes]:
-    assert child.stdout is not None
+async def _output(child: Program) -> AsyncIterator[bytes]:
     while data := await child.stdout.read(_CHUNK):
         yield data
     if await child.wait():
@@ -99,6 +90,6 @@ async def _output(child: Process) -> AsyncIterator[bytes]:
         raise Unavailable("the archive is incomplete")
 
 
-async def _failure(child: Process) -> str:
-    _, errors = await child.communicate()
-    return errors.decode(errors="replace").strip().rpartition("\n")[2] or f"exit code {child.returncode}"
+async def _failure(child: Program) -> str:
+    errors = await child.stderr.read()
+    return errors.decode(errors="replace").strip().rpartition("\n")[2] or "the container has ended"

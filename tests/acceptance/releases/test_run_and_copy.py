@@ -190,7 +190,7 @@ def test_folder_is_copied_both_ways(cluster: Cluster, laptop: Laptop, name: str,
         assert archive.getnames() == ["file"]
     docker = ("docker", "-H", f"unix://{DEFAULT_SOCKET}", "cp")
     cluster.host("m1").run(*docker, str(source), f"{target}.1:/by-docker")
-    cluster.host("m1").run(*docker, f"{target}.1:/by-docker", str(tmp_path / "by-docker"))
+    cluster.host("m1").run(*docker, f"{target}.1:/by-docker/.", str(tmp_path / "by-docker"))
     assert tree(tmp_path / "by-docker") == tree(source)
 
 

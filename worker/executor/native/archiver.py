@@ -1,6 +1,6 @@
 """The child process that reads or writes a container's files for `cp`. Its root is that of the container.
 
-Its arguments are the descriptor of that root, an HTTP method, a path, and for PUT perhaps a user id and a group id. It
+Its arguments are the path of that root, an HTTP method, a path, and for PUT perhaps a user id and a group id. It
 prints a line of JSON: an `error` with its `errno`, or Docker's description of the path. For GET, a tar archive follows.
 For PUT, it first unpacks the archive at standard input.
 """
@@ -26,7 +26,7 @@ _GO_DEVICE = 1 << 26
 
 def main(root: str, method: str, path: str, *owner: str) -> None:
     sys.meta_path.clear()  # an import would run the container's code
-    os.fchdir(int(root))
+    os.chdir(root)
     os.chroot(".")
     above, name = os.path.split(path)
     packed_name = root_name(path)

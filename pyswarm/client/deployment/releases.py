@@ -106,6 +106,6 @@ def submit(client: Client, stack: str, call: str, request: Json, reporter: Repor
     request, query = {**request, "RequestID": secrets.token_hex(16)}, {"dryRun": True} if is_dry_run else None
     advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
     response = across_restarts(lambda: client.post(path_of(stack, call), request, query), advice, reporter.warn)
-    for warning in response.get("Warnings") or ():
+    for warning in () if is_dry_run else response.get("Warnings") or ():  # `plan` has its own notes
         reporter.warn_once(warning)
     return response

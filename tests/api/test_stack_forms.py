@@ -67,6 +67,7 @@ def sent(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Any], dict
     with recording(folder / "daemon.sock") as daemon:
         daemon.responses = {
             "GET /info": {"Swarm": {"ControlAvailable": True, "LocalNodeState": "active"}},
+            "GET /swarm": {"Spec": {}},
             "GET /networks": [],
             "GET /services": [],
             "POST /networks/create": {"Id": ID},

@@ -145,11 +145,15 @@ def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
     }
 
 
+def _counts_as_good(release: Release) -> bool:
+    """Return whether the release has succeeded. One without a revert or a timeout counts as good until it fails."""
+    is_unwatched = release.options.revert == Revert.NEVER and not release.options.timeout
+    return release.state == State.SUCCEEDED or (release.state in ACTIVE and is_unwatched)
+
+
 def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
     """Return the earlier specs of a release that has not reached a good state, except for what users have changed."""
-    # As in Swarm, a release without a revert or a timeout counts as good until it fails.
-    is_accepted = last.state in ACTIVE and last.options.revert == Revert.NEVER and not last.options.timeout
-    if last.state in (State.SUCCEEDED, State.REVERTED) or is_accepted:
+    if _counts_as_good(last) or last.state == State.REVERTED:
         return {}
     return {
         member.name: unpacked(last.specs).earlier.get(member.name)
@@ -211,7 +215,7 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
     else:
         last = last_change(releases) or Release()
         names, (wanted, earlier) = [member.name for member in changed_services(last)], unpacked(last.specs)
-        source = wanted if last.is_rollback and last.state != State.SUCCEEDED else earlier  # try the rollback again
+        source = wanted if last.is_rollback and not _counts_as_good(last) else earlier  # try the rollback again
         specs = {name: source[name] for name in names if name in source}
         removed = {name for name in names if name not in source}
         if is_first(last) or not (specs or services.keys() - removed):

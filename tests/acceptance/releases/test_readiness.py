@@ -38,6 +38,13 @@ def on(node: str, replicas: int = 1) -> dict[str, Any]:
     return {"replicas": replicas, "placement": {"constraints": [f"node.hostname=={node}"]}}
 
 
+def cgi(commands: str) -> str:
+    """Return the script of a server that runs `commands` for each request."""
+    file = "/www/cgi-bin/index.cgi"
+    write = f"mkdir -p /www/cgi-bin; printf '#!/bin/sh\\n%s' '{commands}' > {file}; chmod +x {file}"
+    return f"{write}; exec httpd -f -p 80 -h /www"
+
+
 def wait_until_open(shop: Shop, service: str) -> None:
     """Wait until the agent has reported the port of a first task, which did not wait for it."""
     wait_for(
@@ -76,7 +83,9 @@ def test_slow_server_with_a_published_port_fails_no_request_in_updates_and_a_sca
 
 
 def test_advice_to_expose_a_port_behind_a_proxy_ends_its_outages(shop: Shop) -> None:
-    proxy = web("proxy", "echo P:/:http://app/ > /proxy.conf; exec httpd -f -p 80 -c /proxy.conf")
+    proxy = web(
+        "proxy", cgi('body=$(wget -qO- http://app/) && echo Status: 200 OK || echo Status: 502 X; echo; echo "$body"')
+    )
     shop.deploy({"web": proxy | {"depends_on": ["app"]}, "app": script(SERVE, environment={"VERSION": "1"})})
     wait_until_open(shop, "app")
     services = {"web": proxy | {"depends_on": ["app"]}, "app": script(SLOW, environment={"VERSION": "2"})}
@@ -108,8 +117,7 @@ def test_unused_ports_and_peers_that_need_each_other_block_no_deployment(shop: S
 
 
 def test_server_error_is_ready_only_while_the_old_task_responds_with_one(shop: Shop) -> None:
-    # The server passes each request to a closed port, and then responds with 500.
-    failing = "echo P:/:http://127.0.0.1:1/ > /failing; exec httpd -f -p 80 -c /failing"
+    failing = cgi("echo Status: 500 X; echo")
     shop.deploy({"web": web("1", deploy=QUICK_END)})
     assert "status 500" in shop.deploy({"web": web("2", failing, deploy=QUICK_END)}, "--timeout=30s", exit_code=1)
     shop.deploy({"web": web("3", failing, deploy={"labels": {"pyswarm.ready": "off"}, **QUICK_END})})

@@ -17,7 +17,7 @@ services:
     environment: {DATABASE_URL: "postgres://shop:WORD@db/shop"}
     healthcheck: {test: "mysqladmin ping -pWORD"}
     post_start: [{command: "login WORD"}]
-    logging: {driver: splunk, options: {splunk-token: WORD}}
+    logging: {driver: fluentd, options: {fluentd-address: WORD}}
     volumes: [share:/share]
     deploy:
       labels: {traefik.http.middlewares.a.basicauth.users: "admin:WORD", team: TEAM}

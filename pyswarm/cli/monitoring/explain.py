@@ -12,11 +12,7 @@ from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
 from pyswarm.client.texts.findings import ERROR, WARNING, labelled
 
 
-@command(
-    "explain",
-    "Show what needs attention in the cluster, and how to fix it. The filters are stack, service, subject, code and "
-    "severity.",
-)
+@command("explain", "Show what needs attention in the cluster, and how to fix it.")
 @click.option("-a", "--all", "everything", is_flag=True, help="Also show progress and notes.")
 @filter_option
 @explain_format_option

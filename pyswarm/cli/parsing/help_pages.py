@@ -124,6 +124,7 @@ FILTERS = {
     "cert ls": _DEPENDENCIES,
     "config ls": _DEPENDENCIES,
     "events": _EVENTS,
+    "explain": "code, service, severity, stack, subject",
     "image ls": _DEPENDENCIES,
     "network ls": "dangling, driver, id, label, name, scope, type",
     "network prune": "label, label!, until",

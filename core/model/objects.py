@@ -174,7 +174,7 @@ class Peers:
     listen: bool = False
     """Whether a running task had opened a port of the label `pyswarm.ready`."""
     address: str = ""
-    """The address of a running task in the ingress network."""
+    """The address of a running task, in a network of its spec if it has one."""
     has_run: bool = False
     """Whether a task with the same spec has run before."""
 

@@ -3,7 +3,7 @@
 from itertools import islice
 
 from core.model import Peers, ReadyState, Task
-from core.ready import ingress_address, valid_settings
+from core.ready import valid_settings
 from manager.store import View, slot_of
 from manager.tasks import is_running
 
@@ -26,6 +26,6 @@ def peers_of(view: View, task: Task) -> Peers | None:
     checks = [other.status.readiness for other in running if other.status.readiness]
     return Peers(
         listen=any(check.state is ReadyState.READY or ports.intersection(check.open_ports) for check in checks),
-        address=next(filter(None, map(ingress_address, running)), ""),
+        address=next((other.addresses[0].address.partition("/")[0] for other in running if other.addresses), ""),
         has_run=any(other.status.started_at and other.spec == task.spec for other in others),
     )

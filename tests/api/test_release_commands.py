@@ -108,7 +108,7 @@ async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Sho
     async with shop.pyswarm.on_a_terminal(*shop.command) as terminal:
         await terminal.shows("shop_web: waits for shop_migrate")
         terminal.press(b"\x03")
-        await terminal.ended()
+        assert await terminal.ended() == 130
     assert "Release 2 continues in the cluster, which undoes it if it fails" in terminal.text
     task = await shop.migration()
     assert "Release 2 was cancelled" in (await shop.pyswarm("stack", "cancel", "shop")).stdout

@@ -55,6 +55,8 @@ class ReleaseWait:
     def run(self, release: Json | None, others: Sequence[str] = ()) -> None:
         """Wait for `release`, which is None if nothing changes. An interrupt ends the wait, but not the release.
 
+        Under `safe`, raise the interrupt again, so that a script does not go on. Swarm's command succeeds after one.
+
         Raise ReleaseFailed, or OperationFailed if the wait takes too long. Also raise it if a service has an error that
         fails no release, such as a missing certificate. This includes the unchanged services among `others`, so that a
         repeated deployment of a broken stack does not succeed.
@@ -66,6 +68,8 @@ class ReleaseWait:
             if release:
                 undo = ", which undoes it if it fails" if release["Revert"] != Revert.NEVER else ""
                 self._reporter.info(f"Release {release['Number']} continues in the cluster{undo}.\n{self._advice}")
+            if self._options.is_safe:
+                raise
             return
         if release and "Cause" in release and (waits or _is_refused(release)):
             raise ReleaseFailed(release)
@@ -77,8 +81,10 @@ class ReleaseWait:
             services = [
                 ServiceProgress(name, self._before.get(name), is_rollback=True, is_stable=True) for name in names
             ]
-            silent = names if self._options.is_safe else changed
-            wait_for_services(self._client, self._stack, services, self._reporter, self._options.timeout, silent)
+            silent, timeout = names if self._options.is_safe else changed, self._options.timeout
+            has_ended = wait_for_services(self._client, self._stack, services, self._reporter, timeout, silent)
+            if self._options.is_safe and not has_ended:
+                raise KeyboardInterrupt
 
     def until_end(self, release: Json) -> Json:
         """Show the progress, then the cause of a failure, and then the revert. Return the ended release."""

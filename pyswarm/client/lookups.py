@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from core.labels import STACK
 from core.sidecars import SIDECAR_OF
-from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import OperationFailed
 from pyswarm.client.workloads import main_of
 
 
@@ -30,10 +30,10 @@ def network_names(client: Client) -> dict[str, str]:
 
 
 def no_such_service(client: Client, reference: str, noun: str = "service") -> str:
-    """Return the error for an unknown service, with a suggestion. Stacks replace the dots in a service's key."""
-    name = reference.replace(".", "-")
-    exists = name != reference and unless_not_found(client.get, path_to("/services", name))
-    return f"no such {noun}: {reference}" + (f"; did you mean {name}?" if exists else "")
+    """Return the error for an unknown service, with a suggestion. Stacks prefix a key, and replace its dots."""
+    key, names = reference.replace(".", "-"), (service["Spec"]["Name"] for service in client.get("/services"))
+    similar = sorted(name for name in names if name == key or name.endswith(f"_{key}"))
+    return f"no such {noun}: {reference}" + (f"; did you mean {similar[0]}?" if similar else "")
 
 
 def filters_for(stack: str) -> dict[str, dict[str, bool]]:

@@ -92,5 +92,6 @@ def _advice(view: View, ref: str) -> str:
     name, dot, place = ref.partition(".")
     if view.service_by_name(name) is not None:
         return f": to see the tasks of {name}, run `pyswarm service ps {name}`"
-    similar = get_close_matches(name, [service.spec.name for service in view.services()], 1)
+    names = sorted(service.spec.name for service in view.services())
+    similar = [other for other in names if other.endswith(f"_{name}")] or get_close_matches(name, names, 1)
     return f" (did you mean {similar[0]}{dot}{place}?)" if similar else ""

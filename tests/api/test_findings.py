@@ -97,6 +97,12 @@ async def test_key_with_a_dot_suggests_the_name_of_its_service(world, command: s
     assert "did you mean shop_shop-db?" in (await world.pyswarm.run("service", command, "shop_shop.db")).stderr
 
 
+@pytest.mark.parametrize("line", ["service logs db", "exec db ls"])
+async def test_key_without_its_stack_suggests_the_name_of_its_service(world, line: str):
+    await world.create(name="bookshop_db")
+    assert "did you mean bookshop_db?" in (await world.pyswarm.run(*line.split())).stderr
+
+
 async def test_errors_have_a_code_beside_dockers_message(world, session):
     await world.create()
     spec = (await get(session, f"/services/{NAME}"))["Spec"]

@@ -43,6 +43,8 @@ ONLY_PYSWARM = {
     "--usage",
     "--volume-placement",
     "--image-cache",
+    "--release-policy",
+    "--release-history",
 }
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}

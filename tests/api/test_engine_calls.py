@@ -267,6 +267,7 @@ async def test_nodes_are_not_read_from_the_engine(node, session, engine, docker)
 async def test_exec_sends_the_terminal_size_at_the_start_and_separately(cluster, session, engine, socket_path):
     """Engines before Docker 23 ignore the size at the start."""
     engine.responses = {"/containers/web/exec": {"Id": "1"}, "/exec/1/resize": {}, "/exec/1/json": {"Running": True}}
+    engine.responses["/containers/web/json"] = {"Id": "web"}
     async with PyswarmCli(socket_path).on_a_terminal("exec", "-t", "web", "stty", "size", columns=97):
         await eventually("the size is sent", lambda: "POST /exec/1/resize?h=24&w=97" in engine.asked)
         start = 'POST /exec/1/start {"Detach": false, "Tty": true, "ConsoleSize": [24, 97]}'

@@ -1,4 +1,4 @@
-"""Runs the CI pipelines in docs/stacks.md. The pipelines deploy the first stack file in that document."""
+"""Runs the CI pipelines in docs/releases.md. The pipelines deploy the first stack file in docs/stacks.md."""
 
 import asyncio
 import os
@@ -14,12 +14,12 @@ import yaml
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 
-PAGE = (Path(__file__).parents[2] / "docs" / "stacks.md").read_text()
-EXAMPLES = [dedent(text) for text in re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", PAGE, re.MULTILINE)]
+PAGES = "\n".join((Path(__file__).parents[2] / "docs" / name).read_text() for name in ("stacks.md", "releases.md"))
+EXAMPLES = [dedent(text) for text in re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", PAGES, re.MULTILINE)]
 
 
 def example(text: str) -> str:
-    """Return the page's only example that contains `text`."""
+    """Return the pages' only example that contains `text`."""
     (found,) = (each for each in EXAMPLES if text in each)
     return found
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.model import LogLine, TaskState, UpdateState, UpdateStatus
+from manager.orchestrator.update_status import early_end
 from manager.store import Transaction
 from pyswarm.cli.stack.plan import CHANGES
 from tests.support.memory_cluster import START, MemoryCluster
@@ -21,8 +22,8 @@ async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
 
     def fail(tx: Transaction) -> None:
         (task,), (service,) = tx.tasks(), tx.services()
-        tx.update(replace(task, status=replace(task.status, state=TaskState.FAILED, err="task: non-zero exit (127)")))
-        tx.update(replace(service, update_status=UpdateStatus(UpdateState.PAUSED, message="update paused")))
+        task = tx.change(task, status=replace(task.status, state=TaskState.FAILED, err="task: non-zero exit (127)"))
+        tx.change(service, update_status=UpdateStatus(UpdateState.PAUSED, message=f"update paused {early_end(task)}"))
 
     deploy = ("stack", "deploy", "--detach=false", "--resolve-image=never", "-c", str(file), "shop")
     async with pyswarm.on_a_terminal(*deploy) as terminal:
@@ -36,7 +37,8 @@ async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
             in terminal.text
         )
         assert terminal.text.count("sh: serve: not found") == 1
-        assert "shop_web: service update paused: update paused: task: non-zero exit (127)" in terminal.text
+        cause = f"due to failure or early termination of task {task.id}: task: non-zero exit (127)"
+        assert f"shop_web: service update paused: update paused {cause}" in terminal.text
 
 
 async def test_port_of_another_service_is_refused_before_anything_is_created(

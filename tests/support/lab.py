@@ -69,6 +69,8 @@ SILENCE = 10.0
 class Cluster:
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
+        self._without_releases: set[str] = set()
+        """The hosts whose daemons were started from a version that refuses SWARM_POLICY."""
 
     def host(self, name: str) -> Host:
         return self.lab.host(name)
@@ -103,7 +105,10 @@ class Cluster:
         subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
 
     def init(self, name: str = "m1", *arguments: str) -> None:
-        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *SWARM_POLICY, *arguments)
+        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *self._policy(name), *arguments)
+
+    def _policy(self, name: str) -> Sequence[str]:
+        return () if name in self._without_releases else SWARM_POLICY
 
     def token(self, role: str, manager: str = "m1") -> str:
         token: str = self.api(manager).get("/swarm")["JoinTokens"][role.capitalize()]
@@ -137,6 +142,8 @@ class Cluster:
     def start_daemon_from(self, source: Path, name: str) -> None:
         """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
         package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon"  # moved after 0.2.0
+        if (source / "core").exists() and not (source / "core/releases.py").exists():
+            self._without_releases.add(name)
         start = f"from {package}.launch import detached; detached({DEFAULT_SOCKET!r})"
         self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
         wait_for(f"the daemon of {name} answers", self.api(name).is_up)
@@ -145,7 +152,7 @@ class Cluster:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
         names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
-        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *SWARM_POLICY, *settings)
+        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *self._policy("m1"), *settings)
         for name in names[1:]:
             self.join(name, "manager" if name.startswith("m") else "worker")
         self.wait_ready(len(names))

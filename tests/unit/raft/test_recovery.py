@@ -67,7 +67,7 @@ async def test_RFT_05_old_members_cannot_connect_to_the_forced_cluster(tmp_path:
             await manager.start()
         await commit(group, b"in the old cluster", survivor)
         await survivor.propose(b"in the new cluster")
-        assert not any(m.reachable for m in old[0].raft.members() if m.node_id == survivor.id)
+        await until(lambda: not any(m.reachable for m in old[0].raft.members() if m.node_id == survivor.id))
         assert b"in the old cluster" not in survivor.notebook.commands
         assert all(b"in the new cluster" not in manager.notebook.commands for manager in old)
         with pytest.raises(PermissionDenied, match="cannot come back with its old state"):

@@ -66,6 +66,8 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
         if request.is_rollback and not request.run_jobs and (is_one_shot or had_completed):
             action = _WITHOUT_RUN.get(action, action)
         former = current.get(name) if is_one_shot or had_completed else inherited.get(name, current.get(name))
+        if action == Action.REMOVE and service is not None and service.wait_reason:
+            former = None  # it has never started, and on its return it would not wait for its migration
         if action in (Action.KEEP, Action.SKIP) and service is not None:
             wanted[name] = service.spec
         elif action == Action.SKIP:

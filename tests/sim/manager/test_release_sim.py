@@ -21,6 +21,11 @@ def test_releases_keep_their_rules_with_a_new_leader_after_each_entry(seed: int)
     ReleaseSimulation(seed, restless=True).run(120)
 
 
+@pytest.mark.parametrize("seed", [120, 214])
+def test_pruned_service_that_has_never_started_does_not_return(seed: int) -> None:
+    ReleaseSimulation(seed).run()
+
+
 def test_the_simulation_has_all_results() -> None:
     missing = set(State) - set(ACTIVE)
     for seed in range(10):

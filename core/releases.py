@@ -39,7 +39,7 @@ class Revert(StrEnum):
 
 
 class Action(StrEnum):
-    """What a release does with a service."""
+    """The change that a release makes to a service."""
 
     CREATE = "create"
     UPDATE = "update"

@@ -169,7 +169,7 @@ class MainTask:
 
 @dataclass(frozen=True, slots=True)
 class Peers:
-    """What the other tasks of a service showed when a task got its addresses. The check of its readiness uses this."""
+    """The state of a service's other tasks at the time when a task got its addresses, for its readiness check."""
 
     listen: bool = False
     """Whether a running task had opened a port of the label `pyswarm.ready`."""

@@ -29,7 +29,7 @@ class Severity(IntEnum):
 
 
 class Code(StrEnum):
-    """What a finding is about. Clients get these values, so they never change.
+    """The kind of a finding. Clients get these values, so they never change.
 
     The docstrings of the members become the reference of the codes.
     """

@@ -5,6 +5,7 @@ The ids in the test names refer to docs/swarm-behaviour.md.
 
 import asyncio
 import dataclasses
+import os
 import signal
 
 import pytest
@@ -20,6 +21,7 @@ from core.model import (
     TaskState,
     TmpfsOptions,
 )
+from tests.support.contract.cases import pid_of
 from tests.support.engine_node import SLEEP, engine, make_task, node, node_on
 from tests.support.waiting import eventually
 from worker.database import MemoryDatabase
@@ -161,6 +163,26 @@ async def test_task_is_rejected_if_another_container_has_its_name(engine, node):
     assert status.state == TaskState.REJECTED
     assert "another container has the name" in status.err
     engine.request("DELETE", f"/containers/web.1.{task.id}")
+
+
+@pytest.mark.parametrize(
+    ("limit", "by_engine", "cause"),
+    [
+        (64 << 20, False, ": it was killed, probably because it used more memory than its limit (OOM)"),
+        (64 << 20, True, ""),
+        (0, False, ""),
+    ],
+)
+async def test_unexplained_kill_is_attributed_to_a_memory_limit(engine, node, limit, by_engine, cause):
+    task = make_task(*SLEEP, resources=Resources(memory_bytes=limit))
+    container = (await node.run(task)).container.container_id
+    if by_engine:
+        engine.request("POST", f"/containers/{container}/kill")
+    else:
+        pid = pid_of(container)
+        assert pid
+        os.kill(pid, signal.SIGKILL)
+    assert (await node.until(task, TaskState.FAILED)).err == f"task: non-zero exit (137){cause}"
 
 
 async def test_task_fails_if_its_container_is_removed_by_hand(engine, node):

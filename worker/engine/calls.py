@@ -228,7 +228,7 @@ class Engine:
 
     def events(self, labels: Mapping[str, str], since: int) -> AbstractAsyncContextManager[Events]:
         """Yield the events of the containers with these labels. See `_events`."""
-        actions = ["start", "die", "destroy", "health_status"]
+        actions = ["start", "kill", "die", "destroy", "health_status"]
         return self._events(_filters(type=["container"], event=actions, label=_pairs(labels)), since)
 
     def volume_events(self, since: int) -> AbstractAsyncContextManager[Events]:

@@ -43,7 +43,7 @@ def outcomes(cluster: Cluster, name: str) -> list[Any]:
         ("test $$ = 1 && test $(cut -d' ' -f19 /proc/1/stat) = 0", (), ("complete", 0, "")),
         ("test $(ls /proc/self/fd | wc -l) = 4 && grep -q 'SigIgn:.0*[04]$' /proc/1/status", (), ("complete", 0, "")),
         (
-            "exec tail /dev/zero",
+            "sleep 5; exec tail /dev/zero",  # containerd misses an OOM kill just after the start
             ("--limit-memory=16M", "--memory-swap=0"),
             ("failed", 137, "task: non-zero exit (137): it used more memory than its limit (OOM)"),
         ),

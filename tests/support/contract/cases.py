@@ -123,7 +123,9 @@ async def error_names_an_exceeded_memory_limit(node: Node) -> None:
     task = make_task("sh", "-c", eat, resources=Resources(memory_bytes=16 * 2**20))
     await node.run(task)
     status = await node.until(task, TaskState.FAILED)
-    assert status.err == "task: non-zero exit (137): it used more memory than its limit (OOM)"
+    # The engine does not always notice an OOM kill.
+    certain = status.err.replace("it was killed, probably because ", "")
+    assert certain == "task: non-zero exit (137): it used more memory than its limit (OOM)"
 
 
 @case

@@ -33,7 +33,7 @@ from worker.executor.docker.config import (
 from worker.executor.docker.health import health_of_state, why_unhealthy, with_start_period
 from worker.executor.docker.run_options import is_about_tuning
 from worker.executor.docker.swarm_writers import SwarmWriters
-from worker.executor.docker.table import ContainerTable, record_health
+from worker.executor.docker.table import ContainerTable, DockerContainer, record_health
 from worker.executor.docker.volumes import remove_unused
 from worker.executor.labels import CLUSTER_LABEL, NODE_LABEL
 from worker.network import Attachment
@@ -42,6 +42,8 @@ from worker.task_errors import TaskError, TemporaryError
 
 _EXIT_EVENT_TIMEOUT = 5.0
 """Seconds to wait, after a stop, for the engine's event with the exit code."""
+_KILLED = 137
+"""The exit code after SIGKILL."""
 _NO_IMAGE = ("no such image", "does not match the specified platform", "does not provide the specified platform")
 """Parts of the engine's errors if it lacks the image, or has it only for another platform."""
 
@@ -139,10 +141,15 @@ class DockerContainers(ContainerTable):
         return ()
 
     async def why_ended(self, container: Container) -> str:
-        state = await self._state(container)
-        if not state:
+        if not (details := await self._details(container)):
             return ""
-        return OUT_OF_MEMORY if state["OOMKilled"] else str(state["Error"])
+        state, is_signalled = details["State"], isinstance(container, DockerContainer) and container.was_signalled
+        if state["OOMKilled"]:
+            return OUT_OF_MEMORY
+        # containerd can lose the kernel's OOM event, or send it after the exit, above all just after a start.
+        if state["ExitCode"] == _KILLED and not is_signalled and details["HostConfig"].get("Memory"):
+            return f"it was killed, probably because {OUT_OF_MEMORY}"
+        return str(state["Error"])
 
     async def why_unhealthy(self, container: Container) -> str:
         return why_unhealthy((await self._engine.inspect(container.id))["State"])
@@ -185,12 +192,15 @@ class DockerContainers(ContainerTable):
 
     async def _state(self, container: Container) -> Object:
         """Return the container's inspected State; empty if it cannot be read."""
+        state: Object = (await self._details(container)).get("State", {})
+        return state
+
+    async def _details(self, container: Container) -> Object:
         try:
-            state: Object = (await self._engine.inspect(container.id))["State"]
+            return await self._engine.inspect(container.id)
         except (EngineError, TemporaryError) as error:
             log.info("cannot read why a container ended", container=container.id, error=str(error))
             return {}
-        return state
 
 
 def _explained(error: EngineError, attachments: Sequence[Attachment]) -> str:

@@ -42,6 +42,8 @@ log = logger("worker.docker")
 class DockerContainer(Container):
     unnamed_volumes: Sequence[str] = ()
     """Those of its main container, if it is a sidecar."""
+    was_signalled: bool = False
+    """Whether the engine has sent it a signal, as for `docker kill`."""
 
 
 class ContainerTable:
@@ -189,6 +191,8 @@ class ContainerTable:
         match action:
             case "start":
                 self._stop_if_ended(container)
+            case "kill":
+                container.was_signalled = True
             case "die":
                 container.end(int(attributes["exitCode"]))
             case "health_status":

@@ -29,6 +29,7 @@ class ControllerRunner:
 
         `events` are the changes since the last turn, except changes by the controllers.
         """
+        tx.reset_size()
         begin = tx.mark
         seen = [begin] * len(self._controllers)
         for unseen in self._unseen[: self._begun]:

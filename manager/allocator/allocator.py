@@ -81,7 +81,7 @@ class Allocator:
                 self._replace_ingress(tx, event.object)
         begin, checks = tx.mark, 0
         while self._networks or self._services or self._tasks or self._containers or self._released:
-            if tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
+            if tx.is_full or tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
                 return now
             checks += 1
             if self._networks:

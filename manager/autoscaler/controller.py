@@ -55,7 +55,7 @@ class Autoscaler:
         if not self._services and (self._next_round is None or not 0 < self._next_round - now <= PERIOD):
             self._begin_round(tx, now)
         limit, checks = tx.mark + MAX_WRITES, 0
-        while self._services and checks < MAX_CHECKS and tx.mark < limit:
+        while self._services and checks < MAX_CHECKS and tx.mark < limit and not tx.is_full:
             checks += 1 + self._process(tx, self._services.pop(), now)
         return now if self._services else self._next_round
 

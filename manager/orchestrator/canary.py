@@ -87,10 +87,11 @@ class CanarySupervisor:
                 self._services.add(item.service_id)
         self._services.extend(self._timers.take_due(now))
         # There is no limit on the services of one step, so that no failed canary is restarted before it is seen.
+        # A full transaction also stops the restarts.
         limit = tx.mark + MAX_WRITES
-        while self._services:
+        while self._services and not tx.is_full:
             self._process(tx, self._services.pop(), limit, now)
-        return now if tx.mark >= limit else self._timers.next
+        return now if self._services or tx.mark >= limit else self._timers.next
 
     def _process(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
         service = tx.service(service_id)

@@ -46,6 +46,8 @@ class CronScheduler:
                 self._jobs.add(item.id)
         self._jobs.extend(self._timers.take_due(now))
         for _ in range(min(len(self._jobs), MAX_CHECKS)):
+            if tx.is_full:
+                break
             self._process(tx, self._jobs.pop(), now)
         if self._jobs:
             return now

@@ -58,7 +58,7 @@ class GlobalOrchestrator:
         self._tasks.extend(self._timers.take_due(now))
         begin = tx.mark
         while self._tasks or self._pairs:
-            if tx.mark - begin >= MAX_WRITES:
+            if tx.is_full or tx.mark - begin >= MAX_WRITES:
                 return now
             if self._tasks:
                 self._process_task(tx, self._tasks.pop(), now)

@@ -85,7 +85,7 @@ class JobOrchestrator:
         self._slots.extend(self._timers.take_due(now))
         begin, checks = tx.mark, 0
         while self._services or self._slots or self._startable:
-            if tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
+            if tx.is_full or tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
                 return now
             checks += 1
             if self._services:

@@ -77,6 +77,8 @@ class Rebalancer:
             self._observe(tx, event)
         self._services.extend(self._timers.take_due(now))
         while self._services:
+            if tx.is_full:
+                return now
             self._process(tx, self._services.pop(), now)
         if not self._excluded:
             self._loads = None

@@ -75,7 +75,7 @@ class ReplicatedOrchestrator:
         self._tasks.extend(self._timers.take_due(now))
         begin, checks = tx.mark, 0
         while self._tasks or self._services or self._plans:
-            if tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
+            if tx.is_full or tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
                 return now
             if self._tasks:
                 self._process_task(tx, self._tasks.pop(), now)

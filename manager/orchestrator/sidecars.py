@@ -63,7 +63,7 @@ class SidecarOrchestrator:
         self._groups.extend(self._timers.take_due(now))
         begin = tx.mark
         while self._groups:
-            if tx.mark - begin >= MAX_WRITES:
+            if tx.is_full or tx.mark - begin >= MAX_WRITES:
                 return now
             self._check_group(tx, self._groups.pop(), now)
         return self._timers.next

@@ -35,7 +35,7 @@ class StartOrder:
             self._observe(tx, event)
         begin = tx.mark
         while self._unchecked:
-            if tx.mark - begin >= MAX_WRITES:
+            if tx.is_full or tx.mark - begin >= MAX_WRITES:
                 return now
             self._process(tx, self._unchecked.pop())
         return None

@@ -81,7 +81,7 @@ class UpdateSupervisor:
         self._check_timers(tx, now)
         self._scan(tx, now)
         begin = tx.mark
-        while not self._unscanned and self._changed and tx.mark - begin < MAX_WRITES:
+        while not self._unscanned and self._changed and tx.mark - begin < MAX_WRITES and not tx.is_full:
             self._advance(tx, self._changed.pop(), begin + MAX_WRITES, now)
         if self._services or self._unscanned or self._changed:
             return now

@@ -8,8 +8,9 @@ applied.
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, TypeVar
 
+from core.codec import dump
 from core.errors import AlreadyExists, FailedPrecondition, NotFound, OutOfSequence
-from core.model import Meta, StoreObject, Task, TaskState
+from core.model import Meta, Service, StoreObject, Task, TaskSpec, TaskState
 from manager.store.events import Event, EventKind
 from manager.store.fast_replace import changed
 from manager.store.kinds import FIELDS, STORED, Kind, kind_of
@@ -20,6 +21,8 @@ T = TypeVar("T", bound=StoreObject)
 
 PENDING = 0
 """The version of an object with uncommitted changes. No stored object has this version."""
+_FULL = 192 << 10
+"""After specs of this size (bytes), a log entry still has room for the largest service and its new tasks."""
 
 
 class Change(NamedTuple):
@@ -33,6 +36,7 @@ class Transaction(View):
     def __init__(self, tables: Tables) -> None:
         super().__init__(tables)
         self._events: list[Event] = []
+        self.reset_size()
 
     def create(self, item: StoreObject) -> None:
         """Add an object. Raises AlreadyExists if its id or name is in use."""
@@ -75,12 +79,29 @@ class Transaction(View):
         """The number of writes so far, for `events_since` and `rollback`."""
         return len(self._events)
 
+    def reset_size(self) -> None:
+        """Let `is_full` count only later writes."""
+        self._measured, self._size = self.mark, 0
+        self._counted: set[tuple[Kind, str]] = set()
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the written services and new tasks are so large that a controller must wait for the next entry."""
+        for kind, item, _ in self._events[self._measured :]:
+            if isinstance(item, Service):
+                self._count((Service, item.id), item)
+            elif kind is EventKind.CREATE and isinstance(item, Task):
+                self._count((Task, item.service_id), item.spec)
+        self._measured = self.mark
+        return self._size >= _FULL
+
     def events_since(self, mark: int) -> Sequence[Event]:
         return self._events[mark:]
 
     def rollback(self, mark: int = 0) -> None:
         first = _first_writes(self._events[mark:])
         del self._events[mark:]
+        self._measured = min(self._measured, mark)
         for event in reversed(first.values()):
             if event.old is None:
                 self._tables.remove(type(event.object), event.object.id)
@@ -100,6 +121,11 @@ class Transaction(View):
                 kind = EventKind.CREATE if begin.old is None else EventKind.UPDATE
             found.append(Change(kind, end.object))
         return found
+
+    def _count(self, key: tuple[Kind, str], part: Service | TaskSpec) -> None:
+        if key not in self._counted:
+            self._counted.add(key)
+            self._size += len(dump(part))
 
     def _replace(self, old: StoreObject, new: StoreObject) -> None:
         if isinstance(new, Task):

@@ -5698,6 +5698,7 @@ class Release(_message.Message):
     ENDED_AT_FIELD_NUMBER: _builtins.int
     PINS_FIELD_NUMBER: _builtins.int
     EARLIER_PINS_FIELD_NUMBER: _builtins.int
+    UNDOES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     stack: _builtins.str
     number: _builtins.int
@@ -5709,6 +5710,7 @@ class Release(_message.Message):
     rollback_to: _builtins.int
     previous: _builtins.int
     ended_at: _builtins.int
+    undoes: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -5746,10 +5748,11 @@ class Release(_message.Message):
         ended_at: _builtins.int = ...,
         pins: _abc.Iterable[_builtins.str] | None = ...,
         earlier_pins: _abc.Iterable[_builtins.str] | None = ...,
+        undoes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -514,6 +514,8 @@ class Release:
     objects: tuple[ReleasedObject, ...] = ()
     is_rollback: bool = False
     rollback_to: int = 0
+    undoes: int = 0
+    """The number of the release whose changes a rollback without a number undoes."""
     previous: int = 0
     """The number of the last release that had succeeded before this one."""
     cause: ReleaseCause | None = None

@@ -148,6 +148,7 @@ async def test_rollback_to_a_release_prints_no_value_and_runs_a_migration_only_o
     monkeypatch.chdir(shop.file.parent)
     shop.file.write_text(json.dumps({"name": "shop", **json.loads(shop.file.read_text())}))
     done = await shop.pyswarm("stack", "rollback", "2")
+    assert "Release 4 of shop, rollback to release 2: " in done.stdout
     assert (shop.image(), shop.image("migrate")) == ("app:2", "app:3")
     assert "shop_migrate. --run-jobs includes them" in done.stderr
     assert ("PASSWORD" in done.stdout, "hidden" in done.stdout + done.stderr) == (True, False)

@@ -44,6 +44,8 @@ class _Goal(NamedTuple):
     specs: Mapping[str, ServiceSpec]
     """The services that the request names."""
     removed: Collection[str]
+    rollback_to: int = 0
+    undoes: int = 0
 
 
 def plan_release(view: View, request: ReleaseRequest) -> Release:
@@ -93,7 +95,8 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
         pins=_pins(wanted.values()),
         earlier_pins=_pins(earlier.values()),
         is_rollback=request.is_rollback,
-        rollback_to=request.rollback_to,
+        rollback_to=goal.rollback_to,
+        undoes=goal.undoes,
         previous=next((item.number for item in releases if item.state == State.SUCCEEDED), 0),
     )
 
@@ -199,7 +202,7 @@ def _with_id(view: View, reference: R) -> R:
 
 
 def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
-    stack, number = request.stack, request.rollback_to
+    stack, number, undoes = request.stack, request.rollback_to, 0
     releases = releases_of(view, stack)
     if not services:
         raise NotFound(f"nothing found in stack: {stack}")
@@ -217,7 +220,9 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
     else:
         last = last_change(releases) or Release()
         names, (wanted, earlier) = [member.name for member in changed_services(last)], unpacked(last.specs)
-        source = wanted if last.is_rollback and not _counts_as_good(last) else earlier  # try the rollback again
+        source, undoes = earlier, last.number
+        if last.is_rollback and not _counts_as_good(last):  # try the rollback again
+            source, number, undoes = wanted, last.rollback_to, last.undoes
         specs = {name: source[name] for name in names if name in source}
         removed = {name for name in names if name not in source}
         if is_first(last) or not (specs or services.keys() - removed):
@@ -227,9 +232,8 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
             )
     current = {name: service.spec for name, service in services.items()}
     given = request.credentials
-    return _Goal(
-        {name: with_credentials(specs[name], given.get(name, ""), current.get(name)) for name in specs}, removed
-    )
+    specs = {name: with_credentials(specs[name], given.get(name, ""), current.get(name)) for name in specs}
+    return _Goal(specs, removed, number, undoes)
 
 
 def _pins(specs: Collection[ServiceSpec]) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from core.canary import valid_canary
 from core.clock import SECOND
-from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, UpdateStatus
+from core.model import ReadyState, Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, UpdateStatus
 from core.model.traffic import RoutingStatus
 from core.releases import NO_LIMIT, Cause, Progress, Revert, State
 from core.sidecars import valid_sidecar
@@ -209,7 +209,9 @@ class Judge:
         else:
             host = f" on {host_of(self._view, task)}" if task.node_id else ""
             reason = reason or reason_of(task)
-            message = f"task {task.service_name}.{task.place}{host} failed: {reason}"
+            was_ready = task.status.readiness is not None and task.status.readiness.state is ReadyState.READY
+            when = " while it served clients" if was_ready and task.status.started_at else ""
+            message = f"task {task.service_name}.{task.place}{host} failed{when}: {reason}"
         return ReleaseCause(code, message, service.spec.name, task.id if task else "")
 
     def _changed_at(self, task: Task) -> int:

@@ -34,18 +34,23 @@ def author_of(release: Json) -> str:
 
 def message_of(release: Json) -> str:
     """Return the user's message in one line. A rollback without one gets a description."""
-    target = f" to release {release['RollbackTo']}" if release.get("RollbackTo") else ""
-    return " ".join(release.get("Message", "").split()) or (f"Rollback{target}" if release.get("IsRollback") else "")
+    return " ".join(release.get("Message", "").split()) or _rollback_of(release).capitalize()
+
+
+def _rollback_of(release: Json) -> str:
+    if release.get("RollbackTo"):
+        return f"rollback to release {release['RollbackTo']}"
+    return f"rollback to before release {release['Undoes']}" if release.get("Undoes") else ""
 
 
 def heading(release: Json) -> str:
     """Return a line like `Release 8 of shop, commit 3fa9c1d: 2 services change, 4 are unchanged`."""
     changed = len(changed_services(release))
     kept = len(release["Services"]) - changed
-    commit = f", commit {commit_of(release)}" if commit_of(release) else ""
+    source = _rollback_of(release) or (commit_of(release) and f"commit {commit_of(release)}")
     counts = "1 service changes" if changed == 1 else f"{changed} services change"
     counts += f", {kept} {'is' if kept == 1 else 'are'} unchanged" if kept else ""
-    return f"Release {release['Number']} of {release['Stack']}{commit}: {counts}"
+    return f"Release {release['Number']} of {release['Stack']}{source and f', {source}'}: {counts}"
 
 
 def progress_of(item: Json) -> str:

@@ -95,6 +95,7 @@ def show_release(release: Release, details: Mapping[str, Json], with_specs: bool
             Message=options.message,
             IsRollback=release.is_rollback,
             RollbackTo=release.rollback_to,
+            Undoes=release.undoes,
             Previous=release.previous,
             Cause=release.cause and _show_cause(release.cause),
             RevertCause=release.revert_cause and _show_cause(release.revert_cause),

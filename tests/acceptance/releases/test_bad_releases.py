@@ -50,6 +50,7 @@ def test_release_that_crashes_when_it_is_ready_is_reverted_at_its_first_crash(sh
         requests.wait_for("good")
     assert requests.bodies["crashing"]
     assert "| out of memory" in output
+    assert "failed while it served clients" in output
     assert "was reverted" in output
     (failed,) = (task for task in shop.cluster.tasks("shop_web") if "(9)" in task["Status"].get("Err", ""))
     assert shop.releases()[0]["Cause"]["TaskID"] == failed["ID"]

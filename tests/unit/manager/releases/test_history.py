@@ -57,7 +57,7 @@ def test_plain_rollback_ignores_reverted_releases_and_runs_of_jobs() -> None:
     shop, job = Shop(history=0), migration("m:1", is_job=True)
     for image in ("web:1", "web:2", "fails:1", "web:2"):
         shop.deploy(job, server("web", image))
-    shop.deploy(is_rollback=True)
+    assert shop.deploy(is_rollback=True).undoes == 2
     assert shop.images()["web"] == "web:1"
 
 

@@ -14,6 +14,7 @@ from core.routes import route_labels
 from manager.certificates.acme import dns_check, issuer
 from manager.certificates.acme.renewal import RenewalTimes
 from manager.certificates.pem import validity_of
+from manager.routing.settings import change_router
 from tests.support.acme_leader import acme_leader, behind_proxy, serving
 from tests.support.pebble import PROGRAMS, run_pebble
 from tests.support.ports import free_port
@@ -161,6 +162,9 @@ async def test_a_renewal_succeeds_if_only_the_authority_sees_the_txt_record(lead
 
 async def test_a_renewal_that_the_authority_refuses_too_is_ordered_with_backoff_and_checked_often(leader, monkeypatch):
     await issue_and_store(leader)
+    # Pebble reuses one in 100 of an account's authorizations, although reuse is off.
+    await leader.change(lambda tx: change_router(tx, acme_account=None))
+    leader.replace_leader()
     leader.pebble.point(SHOP, OFF)
     before, now = leader.pebble.orders, leader.clock.now()
 

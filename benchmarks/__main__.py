@@ -23,6 +23,7 @@ PAGE = PROJECT / "docs/performance.md"
 PROGRAMS = {
     "crun": "crun",
     "docker": "docker.io",
+    "docker-compose": "docker-compose",
     "docker-registry": "docker-registry",
     "etcd": "etcd-server",
     "haproxy": "haproxy",
@@ -52,7 +53,7 @@ RUNS = {
     "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over",
     "volumes": "volumes --link 1000",
     "stacks": "stacks",
-    "images": "images --rounds 3",
+    "images": "images",
     "routes": "routes",
     "cron": "cron",
     "migration": "migration",

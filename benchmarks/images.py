@@ -8,8 +8,14 @@ ends when all its new tasks run. Four cases take turns, so that other programs s
   node      `stack deploy --builder node`
   floor     `stack deploy` with a changed variable and the same image; no way of shipping can be faster
 
+Then the laptop becomes a cluster of one node, with the policy `safe`. The time ends when a published port responds with
+the new version:
+
+  one_host  `stack deploy`
+  compose   `docker-compose up -d --build`; PYSWARM_COMPOSE names another program
+
 The data is random, so compression does not help. Bytes are those of the hosts' interfaces, with all other traffic. The
-benchmark needs root, and Debian's packages docker-registry and openssh-server.
+benchmark needs root, and Debian's packages docker-compose, docker-registry and openssh-server.
 """
 
 import argparse
@@ -20,20 +26,24 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from benchmarks.report import publish, report_progress, summary
 from pyswarm.tools.dev import Host
-from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, accepts, end, new_hosts
+from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, accepts, end, fetch, new_hosts
 from tests.support.ssh import Laptop
 from tests.support.waiting import wait_for
 
 MEGABYTE = 1_000_000
 NODES = 5
 AIM_MEGABYTES = 2
+AIM_OVER_COMPOSE = 2
+"""In seconds."""
 REGISTRY_PORT = 5000
+PORTS = {"one_host": 8081, "compose": 8082}
 DOCKERFILE = 'FROM busybox\nCOPY a /\nCOPY b /\nCOPY c /\nCOPY last /\nCMD ["sleep", "inf"]\n'
 SERVICE = {
     "network_mode": "host",
@@ -76,6 +86,20 @@ class Project:
             {"image": "busybox", "command": "sleep inf", "environment": {"A": time.time()}},
             "--resolve-image=never",
         )
+
+    def one_host(self) -> None:
+        self._run(PYSWARM, "stack", "deploy", "--detach", "-c", self._server_file("one_host"), "one")
+
+    def compose(self) -> None:
+        program = os.environ.get("PYSWARM_COMPOSE", "docker-compose")
+        buildkit = ("DOCKER_BUILDKIT=1", "PATH=/usr/bin")
+        self._run(*buildkit, program, "-p", "compose", "-f", self._server_file("compose"), "up", "-d", "--build")
+
+    def _server_file(self, case: str) -> str:
+        command = ["sh", "-c", "head -c 16 /last | md5sum > /tmp/index.html; exec httpd -f -p 80 -h /tmp"]
+        web = {"build": "context", "command": command, "ports": [f"{PORTS[case]}:80"], "stop_grace_period": "0s"}
+        self._file.write_text(json.dumps({"services": {"web": web}}))
+        return str(self._file)
 
     def _deploy(self, stack: str, keys: dict[str, object], *flags: str) -> None:
         self._file.write_text(json.dumps({"services": {"web": SERVICE | keys}}))
@@ -134,6 +158,31 @@ def measure(cluster: Cluster, stack: str, deploy: Callable[[], None]) -> dict[st
     }
 
 
+def measure_one_host(host: Host, case: str, deploy: Callable[[], None]) -> dict[str, float]:
+    earlier, begin = fetch(host.address, PORTS[case]), time.monotonic()
+    deploy()
+    while fetch(host.address, PORTS[case]) in ("", earlier):
+        assert time.monotonic() - begin < 600, "the new version does not respond"
+        time.sleep(0.05)
+    seconds = time.monotonic() - begin
+    time.sleep(5)  # for the end of the old task
+    return {"seconds": seconds}
+
+
+def in_turns(
+    project: Project, cases: Iterable[str], rounds: int, run: Callable[[str, Callable[[], None]], dict[str, float]]
+) -> dict[str, list[dict[str, float]]]:
+    found: dict[str, list[dict[str, float]]] = {name: [] for name in cases}
+    for number in range(rounds + 1):
+        for name, results in found.items():
+            project.write("last", 1)
+            figures = run(name, getattr(project, name))
+            report_progress(f"{name}: {json.dumps(figures)}")
+            if number:  # the first round sends the whole image
+                results.append(figures)
+    return found
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=5)
@@ -146,15 +195,12 @@ def main() -> None:
             project = Project(Path(folder), cluster.hosts[NODES], user, server.url, registry)
             for name in "abc":
                 project.write(name, (options.megabytes - 1) / 3)
-            cases = {name: getattr(project, name) for name in ("registry", "client", "node", "floor")}
-            found: dict[str, list[dict[str, float]]] = {name: [] for name in cases}
-            for number in range(options.rounds + 1):
-                for name, deploy in cases.items():
-                    project.write("last", 1)
-                    figures = measure(cluster, name, deploy)
-                    report_progress(f"{name}: {json.dumps(figures)}")
-                    if number:  # the first round sends the whole image
-                        found[name].append(figures)
+            found = in_turns(
+                project, ("registry", "client", "node", "floor"), options.rounds, partial(measure, cluster)
+            )
+            laptop = cluster.hosts[NODES]
+            laptop.run(PYSWARM, "init", "--advertise-addr", laptop.address)
+            found |= in_turns(project, PORTS, options.rounds, partial(measure_one_host, laptop))
     results = {
         name: {key: summary([one[key] for one in rounds]) for key in rounds[0]} for name, rounds in found.items()
     }
@@ -170,10 +216,11 @@ def verdicts(found: dict[str, list[dict[str, float]]]) -> dict[str, str]:
         "megabytes to the cluster": AIM_MEGABYTES,
         "megabytes to a node": AIM_MEGABYTES,
     }
+    aims = [(case, key, limit) for case in ("client", "node") for key, limit in limits.items()]
+    aims.append(("one_host", "seconds", median("compose", "seconds") + AIM_OVER_COMPOSE))
     return {
         f"{case}: {key}": f"{'kept' if median(case, key) <= limit else 'MISSED'}: <= {limit:.3g}"
-        for case in ("client", "node")
-        for key, limit in limits.items()
+        for case, key, limit in aims
     }
 
 

@@ -1,4 +1,4 @@
-"""Reads the archive of `docker save`, in both its formats.
+"""Reads the archive of `docker save`, in both its formats, and the blobs of a `docker push`.
 
 Configs and layers stay unchanged. Manifests are written anew, so that their digests do not depend on the format. Files
 are named after their content, never after a name in an archive.
@@ -28,14 +28,16 @@ class SavedImage(NamedTuple):
     manifest: Descriptor
     """With the key `platform`."""
     blobs: dict[str, Path]
-    """The files with the manifest, the config and the layers, by their digests."""
+    """The files with the manifest, the config and the layers that were read, by their digests."""
 
 
-class _BlobFolder:
+class BlobFolder:
     """A temporary folder with blobs. Its methods raise OSError if the disk is full."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self.elsewhere: set[str] = set()
+        """The digests of layers that the folder need not have."""
 
     def path(self, digest: str) -> Path:
         if not is_digest(digest):
@@ -59,7 +61,7 @@ class _BlobFolder:
         return self.path(digest).read_bytes()
 
     def images(self, document: Any) -> list[SavedImage]:
-        """Return the platforms of a manifest or index whose layers are all in this folder.
+        """Return the platforms of a manifest or index whose layers are all in this folder, or `elsewhere`.
 
         Raise InvalidArgument if there is none, or if a manifest is malformed.
         """
@@ -83,7 +85,7 @@ class _BlobFolder:
         config, layers = document["config"]["digest"], document["layers"] or ()
         digests = [config, *(layer["digest"] for layer in layers)]
         blobs = {digest: self.path(digest) for digest in digests if self.path(digest).exists()}
-        if not all(digest in blobs for digest in digests):
+        if not all(digest in blobs or digest in self.elsewhere for digest in digests):
             return
         settings = json.loads(self.read(config))
         if settings.get("os", "unknown") == "unknown":  # the attestations of a build
@@ -101,7 +103,7 @@ def read_archive(stream: IO[bytes], folder: Path) -> list[SavedImage]:
 
     Raise InvalidArgument if the archive is damaged or has no complete image, and OSError if `folder` is full.
     """
-    blobs = _BlobFolder(folder)
+    blobs = BlobFolder(folder)
     try:
         digests = _unpack(stream, blobs)
         if "index.json" in digests:
@@ -118,7 +120,7 @@ def read_archive(stream: IO[bytes], folder: Path) -> list[SavedImage]:
     return blobs.images(document)
 
 
-def _unpack(stream: IO[bytes], blobs: _BlobFolder) -> dict[str, str]:
+def _unpack(stream: IO[bytes], blobs: BlobFolder) -> dict[str, str]:
     """Store the archive's files, and return their digests by their names."""
     digests, links = {}, {}
     with tarfile.open(fileobj=stream, mode="r|", bufsize=_CHUNK) as archive:

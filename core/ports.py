@@ -10,5 +10,8 @@ DATA_PATH_PORT = 4789
 """The UDP port of every node for the packets of overlay networks."""
 IMAGE_PORTS = range(947, 957)
 """The engine pulls the cluster's images from the first free one of these, on loopback. Only root can listen there."""
+PUSH_PORTS = range(27947, 27957)
+"""The engine pushes a new build to the first free one of these, on loopback. It recognizes layers that it has pushed
+before by the registry's address, so the port cannot be a random one."""
 DNS_PORT = 53
 """The DNS port. On every node, containers send their DNS queries to this port."""

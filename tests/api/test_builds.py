@@ -106,6 +106,17 @@ async def test_auto_says_why_it_skips_an_installed_docker(project):
     assert re.search(r"Not using this machine's docker command: .*no-engine\.sock", output)
 
 
+async def test_safe_deployment_shows_only_the_steps_unless_the_build_fails(project):
+    project.write({"Dockerfile": "FROM busybox\nCOPY page /\nRUN cat page && grep -q good page\n", "page": "good 1"})
+    output = await project.deploy("--release-policy=safe")
+    assert "build: [3/3] RUN cat page" in output
+    assert "good 1" not in output
+    project.write({"page": "good 2"})
+    assert "good 2" in await project.deploy("--release-policy=safe", BUILDKIT_PROGRESS="plain")
+    project.write({"page": "broken"})
+    assert "broken" in (await project.run("deploy", "--release-policy=safe")).stdout
+
+
 async def test_failed_build_changes_no_service(project, cluster):
     await project.deploy()
     before = cluster.services

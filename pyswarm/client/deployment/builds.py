@@ -1,5 +1,6 @@
 """Gives the services with the key `build` their images: stored ones if the inputs are unchanged, else new builds."""
 
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -74,7 +75,8 @@ class StackBuilds:
                 self.services.add(service["Name"])
         self._jobs = list(jobs.values())
         flags = [flag for flag, is_given in (("--no-cache", options.no_cache), ("--pull", options.pull)) if is_given]
-        self._building = Building(client, options.builder, flags, reporter)
+        is_brief = options.is_safe and os.environ.get("BUILDKIT_PROGRESS") != "plain"
+        self._building = Building(client, options.builder, flags, reporter, is_brief)
         for job in self._jobs if not options.rebuilds else ():
             found = self._building.stored_builds(job.inputs)
             running = {self._running.get(service["Name"]) for service in job.services}

@@ -14,7 +14,7 @@ from core.oci import Descriptor, architecture_name
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.images.inputs import Inputs, read_small_file
 from pyswarm.client.images.local import send_local_image
-from pyswarm.client.images.upload import Progress, send_missing
+from pyswarm.client.images.upload import Progress, send_missing, stored_sizes
 from pyswarm.common.builds.docker import Docker, Output
 from pyswarm.common.builds.recipe import Recipe
 
@@ -36,16 +36,15 @@ class Builder(Protocol):
     @property
     def architecture(self) -> str: ...
 
-    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None) -> Built:
+    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None, output: Output) -> Built:
         """Build the image. Send its blobs, unless its id is in `known` or `known` is None."""
 
 
 class ClientBuilder:
     place = "with this machine's Docker Engine"
 
-    def __init__(self, client: Client, output: Output, start_progress: Callable[[], Progress]) -> None:
+    def __init__(self, client: Client, start_progress: Callable[[], Progress]) -> None:
         self._client = client
-        self._output = output
         self._start_progress = start_progress
         self._docker = Docker(os.environ)
 
@@ -54,17 +53,17 @@ class ClientBuilder:
         """Raises FailedPrecondition if there is no engine."""
         return self._docker.architecture
 
-    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None) -> Built:
-        image_id = self._docker.build(recipe, inputs.sources, inputs.tags, self._output)
+    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None, output: Output) -> Built:
+        image_id = self._docker.build(recipe, inputs.sources, inputs.tags, output)
         if known is None or image_id in known:
             return Built(image_id, [])
-        return Built(image_id, send_local_image(self._client, self._docker, image_id, self._start_progress()))
+        progress, sizes = self._start_progress(), stored_sizes(self._client)
+        return Built(image_id, send_local_image(self._client, self._docker, image_id, progress, sizes))
 
 
 class NodeBuilder:
-    def __init__(self, client: Client, output: Output, start_progress: Callable[[], Progress]) -> None:
+    def __init__(self, client: Client, start_progress: Callable[[], Progress]) -> None:
         self._client = client
-        self._output = output
         self._start_progress = start_progress
 
     @property
@@ -83,7 +82,7 @@ class NodeBuilder:
     def _info(self) -> Json:
         return self._client.get("/info")
 
-    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None) -> Built:
+    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None, output: Output) -> Built:
         for name, context in inputs.contexts.items():
             label = f"context {name}".strip()
             send_missing(self._client, f"{BUILDS}/pieces", context.sizes(), context.read, label, self._start_progress())
@@ -105,7 +104,7 @@ class NodeBuilder:
                 raise FailedPrecondition(message["Error"])
             if "ID" in message:
                 return Built(message["ID"], message["Manifests"])
-            self._output(message["Output"])
+            output(message["Output"])
         raise Unavailable("the daemon has ended the build, perhaps for a restart: try again")
 
 

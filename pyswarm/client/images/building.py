@@ -2,38 +2,30 @@
 
 import shutil
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from functools import cached_property
-from typing import Protocol
 
 from core.errors import FailedPrecondition
 from core.oci import Descriptor, architecture_name
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.images.builders import Builder, ClientBuilder, NodeBuilder
+from pyswarm.client.images.build_output import BuildReporter, brief_output
+from pyswarm.client.images.builders import Builder, Built, ClientBuilder, NodeBuilder
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.local import ENGINE_ID, digests_by_engine_id, joined
-from pyswarm.client.images.upload import IMAGES, Progress, send_blobs
+from pyswarm.client.images.upload import IMAGES, send_blobs
 
 INPUTS = "pyswarm.build-inputs"
 """The label of a stored image with the digest of its build's inputs."""
 
 
-class BuildReporter(Protocol):
-    """The part of `deployment.reporter.Reporter` that builds use. `status` gets the output of `docker build`."""
-
-    def info(self, text: str) -> None: ...
-
-    def status(self, text: str) -> None: ...
-
-    def warn_once(self, text: str) -> None: ...
-
-    def start_progress(self) -> Progress: ...
-
-
 class Building:
     """`choice` is `auto`, `client` or `node`. `flags` are added to each `docker build`."""
 
-    def __init__(self, client: Client, choice: str, flags: Sequence[str], reporter: BuildReporter) -> None:
+    def __init__(
+        self, client: Client, choice: str, flags: Sequence[str], reporter: BuildReporter, is_brief: bool
+    ) -> None:
+        self._is_brief = is_brief
         self._client = client
         self._choice = choice
         self._flags = flags
@@ -62,9 +54,7 @@ class Building:
             builder = self._builder(inputs, wanted)
             platform = wanted or self._default_platform(builder)
             self._reporter.info(f"Building {name} {f'for {platform} ' if platform else ''}{builder.place}")
-            self._build_bases(builder, inputs, platform)
-            built = builder.build(inputs, inputs.recipe_for(platform, self._flags), known)
-            self._in_engine[builder, inputs] = platform
+            built = self._build(builder, inputs, platform, known)
             _check_platform(platform, built.manifests)
             manifests += built.manifests
         labels = {INPUTS: digest} if inputs.is_unchanged() else {}
@@ -77,13 +67,15 @@ class Building:
             send_blobs(self._client, index, "index", lambda lines: None)
         return digest, labels
 
-    def _build_bases(self, builder: Builder, inputs: Inputs, platform: str) -> None:
-        """Put the images of other services into the builder's engine."""
+    def _build(self, builder: Builder, inputs: Inputs, platform: str, known: Collection[str] | None) -> Built:
+        """Build the image, after those of other services that it needs in the builder's engine."""
         for base in inputs.bases:
             if self._in_engine.get((builder, base)) != platform:
-                self._build_bases(builder, base, platform)
-                builder.build(base, base.recipe_for(platform, self._flags), None)
-                self._in_engine[builder, base] = platform
+                self._build(builder, base, platform, None)
+        with brief_output(self._reporter) if self._is_brief else nullcontext(self._reporter.status) as output:
+            built = builder.build(inputs, inputs.recipe_for(platform, self._flags), known, output)
+        self._in_engine[builder, inputs] = platform
+        return built
 
     def _builder(self, inputs: Inputs, platform: str) -> Builder:
         """Prefer an engine of the wanted architecture, and then the client's, which is more likely to emulate one."""
@@ -108,7 +100,7 @@ class Building:
 
     @cached_property
     def _builders(self) -> list[Builder]:
-        arguments = (self._client, self._reporter.status, self._reporter.start_progress)
+        arguments = (self._client, self._reporter.start_progress)
         own, node = ClientBuilder(*arguments), NodeBuilder(*arguments)
         if self._choice == "node":
             return [_with_engine(node)]

@@ -13,6 +13,7 @@ from pyswarm.client.formatting import short_image_name
 from pyswarm.client.images.upload import IMAGES, Progress, check_daemon, send_blobs, store_image
 from pyswarm.client.progress.report import Line
 from pyswarm.common.builds.docker import Docker
+from pyswarm.common.builds.push_endpoint import StoredSize
 
 ENGINE_ID = "pyswarm.image-id"
 """The label of a stored image with its id in the engine from which it came."""
@@ -42,11 +43,13 @@ def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, 
     return store_image(client, name, digest, index, progress, tag, {ENGINE_ID: image_id})
 
 
-def send_local_image(client: Client, docker: Docker, image_id: str, progress: Progress) -> list[Descriptor]:
+def send_local_image(
+    client: Client, docker: Docker, image_id: str, progress: Progress, stored_size: StoredSize | None = None
+) -> list[Descriptor]:
     """Send the blobs that the cluster lacks. Return the manifests: one for each platform that the engine has."""
     progress([Line("image", "reading it from the engine")])
     with tempfile.TemporaryDirectory(prefix="pyswarm-image-") as folder:
-        images = docker.save(image_id, Path(folder))
+        images = docker.export(image_id, Path(folder), stored_size)
         send_blobs(
             client, {digest: path for image in images for digest, path in image.blobs.items()}, "image", progress
         )

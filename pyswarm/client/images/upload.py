@@ -10,9 +10,11 @@ from core.images import SINCE
 from core.units import format_size
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.progress.report import Line
+from pyswarm.common.builds.push_endpoint import StoredSize
 
 IMAGES = "/pyswarm/images"
 BLOBS = "/pyswarm/blobs"
+_SIZES_SINCE = 6
 _CHUNK = 1 << 20
 _SAMPLE = 1 << 16
 """If so many bytes at the start of a blob do not shrink, the blob is sent without compression."""
@@ -46,6 +48,13 @@ def store_image(
     """
     send_blobs(client, blobs, name, progress)
     return client.post(IMAGES, {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}})
+
+
+def stored_sizes(client: Client) -> StoredSize | None:
+    """Return a function that asks the daemon for a blob's size; None if the daemon is too old for that."""
+    if client.feature_level() < _SIZES_SINCE:
+        return None
+    return lambda digest: client.post(f"{BLOBS}/missing", {"Digests": [digest]})["Sizes"].get(digest)
 
 
 def send_blobs(client: Client, blobs: Blobs, label: str, progress: Progress) -> None:

@@ -5,20 +5,25 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import threading
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from core.errors import FailedPrecondition, InvalidArgument
-from core.image_archive import SavedImage, read_archive
+from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
+from core.image_archive import BlobFolder, SavedImage, read_archive
+from pyswarm.common.builds.push_endpoint import PushEndpoint, StoredSize, push_endpoint
 from pyswarm.common.builds.recipe import Recipe, Sources, build_arguments
 
 _TIMEOUT = 20.0
 """The timeout for the engine's first response, in seconds."""
+_PUSH_TIMEOUT = 10.0
+"""The timeout for the first request of a push, in seconds. Some engines keep retrying an unreachable endpoint."""
 _MAX_LINE = 1 << 16
 _OPTIONAL_FLAGS = ("--shm-size", "--ulimit")
 """If the command lacks these flags, the build runs without them."""
@@ -78,8 +83,13 @@ class Docker:
             self._remove_if_unnamed(earlier)
         return built
 
-    def save(self, image: str, folder: Path) -> list[SavedImage]:
-        """Write the image's blobs into `folder`."""
+    def export(self, image: str, folder: Path, stored_size: StoredSize | None = None) -> list[SavedImage]:
+        """Write the blobs of the image with this id into `folder`. Layers that `stored_size` knows may be left out."""
+        if stored_size is not None:
+            # A rootless engine cannot reach the endpoint. Other errors occur again below, and are reported there.
+            with suppress(PyswarmError, OSError):
+                if host := self._local_host():
+                    return self._push(host, image, BlobFolder(folder), stored_size)
         with self._started([self._program, "save", "--", image], stderr=subprocess.PIPE) as process:
             assert process.stdout
             try:
@@ -121,6 +131,31 @@ class Docker:
             if "--secret" in (flags := self._build_flags(program, "1")):
                 return program, flags
         return self._program, self._build_flags(self._program, "0")
+
+    def _local_host(self) -> str:
+        """Return the engine's address; empty if it is on another machine, whose loopback must not get the image."""
+        if sys.platform == "linux":
+            host = self.run("context", "inspect", "--format={{.Endpoints.docker.Host}}")
+            if host.startswith("unix://"):
+                return host
+        return ""
+
+    def _push(self, host: str, image: str, blobs: BlobFolder, stored_size: StoredSize) -> list[SavedImage]:
+        with (
+            # The id is the digest of the config, which is always needed.
+            push_endpoint(blobs, lambda digest: None if digest == image else stored_size(digest)) as endpoint,
+            tempfile.TemporaryDirectory(prefix="pyswarm-push-", dir=_folder_for(self._program)) as settings,
+        ):
+            logins = {endpoint.address: {"auth": endpoint.credentials}}
+            Path(settings, "config.json").write_text(json.dumps({"auths": logins}))
+            command = [self._program, f"--config={settings}", f"--host={host}", "push", "--quiet", endpoint.image]
+            self.run("tag", image, endpoint.image)
+            try:
+                with self._started(command) as process:
+                    _wait_for_push(process, endpoint)
+            finally:
+                self.run("image", "rm", endpoint.image)
+        return blobs.images(endpoint.manifest)
 
     def _build_flags(self, program: str, buildkit: str) -> set[str]:
         with self._started([program, "build", "--help"], {"DOCKER_BUILDKIT": buildkit}) as process:
@@ -164,6 +199,18 @@ class Docker:
                 yield process
             finally:
                 process.terminate()
+
+
+def _wait_for_push(process: "subprocess.Popen[bytes]", endpoint: PushEndpoint) -> None:
+    """Wait until the push has succeeded. Raise FailedPrecondition otherwise, without waiting for its retries."""
+    deadline = time.monotonic() + _PUSH_TIMEOUT
+    while (
+        process.returncode is None and not endpoint.has_failed and (endpoint.has_login or time.monotonic() < deadline)
+    ):
+        with suppress(subprocess.TimeoutExpired):
+            process.communicate(timeout=1)
+    if process.returncode != 0:
+        raise FailedPrecondition("docker push failed")
 
 
 def _folder_for(program: str) -> Path | None:

@@ -97,7 +97,9 @@ class NodeBuilds:
                 image_id = docker.build(job.recipe, Sources(folders, secrets), job.tags, output)
                 if job.known is None or image_id in job.known:
                     return image_id, []
-                images = docker.save(image_id, self._work)
+                images = docker.export(
+                    image_id, self._work, lambda digest: blobs.size(digest) if blobs.touch(digest) else None
+                )
                 _keep(images, blobs)
             except OSError as error:
                 raise FailedPrecondition(f"cannot write to {self._work}: {error.strerror}") from None

@@ -22,14 +22,20 @@ _MAX_DIGITS = 20
 
 
 async def missing(request: web.Request) -> web.Response:
-    """Return in `Missing` those of `Digests` that neither this manager nor a reachable holder has."""
+    """Return in `Missing` those of `Digests` that neither this manager nor a reachable holder has.
+
+    `Sizes` has the sizes of the others.
+    """
     cluster, digests = control(request), read_digests(await read_body(request))
     await cluster.check_kind(Image)
     view, _ = await cluster.read_state()
     store = request.app[NODE].images().store
     # `touch` keeps a present blob for as long as a new upload.
-    elsewhere = await asyncio.to_thread(lambda: [digest for digest in digests if not store.touch(digest)])
-    return json_response({"Missing": [digest for digest in elsewhere if source_of(view, digest) is None]})
+    sizes = await asyncio.to_thread(lambda: {digest: store.size(digest) for digest in digests if store.touch(digest)})
+    for digest in digests:
+        if digest not in sizes and (image := source_of(view, digest)) is not None:
+            sizes[digest] = next(blob.size for blob in image.spec.blobs if blob.digest == digest)
+    return json_response({"Missing": [digest for digest in digests if digest not in sizes], "Sizes": sizes})
 
 
 async def upload(request: web.Request) -> web.Response:

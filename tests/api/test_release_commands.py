@@ -101,6 +101,7 @@ async def test_failed_migration_is_shown_with_its_output_and_changes_no_other_se
     assert failed.stderr.startswith("shop did not come up:\nshop_migrate: task shop_migrate.1 on vm failed: task: non")
     assert failed.stderr.count("| column exists") == 1
     assert failed.stderr.endswith("Release 2 was reverted: release 1 serves\n")
+    assert "~ service shop_migrate: must run" in (await shop.pyswarm.run("stack", "plan", *shop.command[2:])).stdout
 
 
 async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Shop):

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.model.network import ENCRYPTED, is_encrypted
+from core.releases import Action
 from core.sidecars import SHARES
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
@@ -33,11 +34,17 @@ def plan_stack(
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]
     prepare_services(client, known, existing, builds.services, options, reporter)
-    if options.has_releases:
-        try_release(client, desired, {}, options, reporter, is_dry_run=True)
+    tried = options.has_releases and try_release(client, desired, {}, options, reporter, is_dry_run=True)
     warn_of_side_effects(client, desired, restarted(client, desired, existing), known, reporter)
     changed = _services(client, desired, existing, options.prune, show_values)
-    return [*needed_builds, *_new_objects(client, desired), *changed]
+    return [*needed_builds, *_new_objects(client, desired), *changed, *_repeated_runs(tried or {}, existing)]
+
+
+def _repeated_runs(response: Json, existing: Mapping[str, Json]) -> Iterator[str]:
+    """Yield a line for each unchanged migration that the release runs. Jobs run at each deployment, and get none."""
+    for item in response.get("Release", {}).get("Services", ()):
+        if item["Action"] == Action.RUN and item.get("OneShot") and not is_job(existing[item["Name"]]["Spec"]):
+            yield f"~ service {item['Name']}: must run, because it has not completed yet"
 
 
 def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:

@@ -19,6 +19,8 @@ PROGRAM = os.environ.get("PYSWARM_COMPOSE") or shutil.which("docker-compose")
 OUTCOMES: Counter[str] = Counter()
 """For the summary of the run."""
 _VERSION_3 = re.compile(r"""^version: *["']?3.*$""", re.MULTILINE)
+_INDENTED_AFTER_BREAK = re.compile(r'"(\\n)+ ')
+"""Compose prints such a value as YAML that has lost the space, also for Compose itself."""
 
 
 def without_version(text: str) -> str:
@@ -54,6 +56,8 @@ def compare(
         if found := list(differences(ours, of_compose(printed))):
             return found
         outputs = {"Compose": _output(command, folder, environment), "pyswarm": compose_file(stack, escape=True)}
+        if _INDENTED_AFTER_BREAK.search(in_json):
+            del outputs["Compose"]
         for program, text in outputs.items():
             try:
                 again = load(["-"], {**stack.variables, "COMPOSE_PROFILES": "*"}, text)

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from tests.support.lab import ignoring_errors, new_hosts
-from tests.support.lab_shop import Shop, script
+from tests.support.lab import fetch, ignoring_errors, new_hosts
+from tests.support.lab_shop import SERVE, Shop, script, web, with_migration
 from tests.support.versions import RELEASE_0_3, unpack
 from tests.support.waiting import wait_for
 
@@ -57,3 +57,22 @@ def test_each_client_deploys_to_each_cluster_and_an_upgrade_keeps_swarms_default
             assert "without a release: shop_web" in shop.run("releases", "shop")
             roll_back("rollback", "shop")
             assert version() == 3
+
+
+def test_release_waits_for_its_migration_and_is_reverted_on_a_worker_of_the_earlier_version(tmp_path: Path) -> None:
+    def services(version: str, text: str = SERVE) -> dict:
+        on_worker = {"deploy": {"placement": {"constraints": ["node.role==worker"]}}}
+        found = with_migration(web(version, text, ports=["8080:80"]), f"sleep {version}")
+        return {name: service | on_worker for name, service in found.items()}
+
+    with new_hosts(managers=1, workers=1) as cluster:
+        cluster.start_daemon_from(unpack(RELEASE_0_3, tmp_path / "released"), "w1")
+        cluster.form("--dispatcher-heartbeat", "20s")
+        shop = Shop(cluster, tmp_path)
+        for version in "12":
+            shop.deploy(services(version), "--rollback-on-failure")
+        (task,) = cluster.running("shop_web")
+        assert max(run["Status"]["Timestamp"] for run in cluster.tasks("shop_migrate")) < task["CreatedAt"]
+        assert "| broken" in shop.deploy(services("3", "echo broken; exit 1"), "--rollback-on-failure", exit_code=1)
+        assert [release["State"] for release in shop.releases()] == ["reverted", "succeeded", "succeeded"]
+        wait_for("the last good version serves", lambda: fetch(cluster.host("m1").address, 8080) == "2")

@@ -72,6 +72,9 @@ def _jump(clocks: Cluster, offset: int, leader: str) -> None:
 def test_node_reports_that_its_clock_is_wrong(clocks: Cluster) -> None:
     leader, before = clocks.leader(), clocks.containers("w1")
     assert before
+    # If w1 counted as down during a slow restart, it would lose its task, in this test or in the next.
+    clocks.pyswarm(leader, "update", "--dispatcher-heartbeat", "12s")
+    time.sleep(SILENCE / 2)  # the next heartbeat sets the longer deadline
     _restart(clocks, "w1", 100 * DAY)
     clocks.wait_for_error("w1", "correct the clock of this node or of the managers")
     assert "leave" not in clocks.error("w1")

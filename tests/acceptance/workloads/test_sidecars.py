@@ -155,7 +155,7 @@ def check_port_forward(cluster: Cluster, pair: Pair) -> None:
     m1 = cluster.host("m1")
     with subprocess.Popen(m1.command(PYSWARM, "port-forward", "--address", m1.address, pair.sidecar, "8099:81")) as run:
         try:
-            name = wait_for("the forwarded port responds", lambda: fetch(m1.address, 8099))
+            name = wait_for("the forwarded port responds", lambda: fetch(m1.address, 8099, timeout=30))
         finally:
             end(run)
     assert containers(cluster, pair.host, pair.main)[0].startswith(name)

@@ -84,7 +84,7 @@ class CertificateKeeper:
             self._names.add(item.spec.name)
             if item.spec.name == ROOT:
                 self._check_all(view)
-        elif isinstance(item, Secret) and event.kind is EventKind.CREATE:
+        elif isinstance(item, Secret) and event.kind is not EventKind.DELETE:
             name = item.spec.name.lower()
             self._names.extend(each for each in self._users if each.startswith(SECRET) and name in each)
         elif isinstance(item, Router):

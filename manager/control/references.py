@@ -14,6 +14,12 @@ def versions_of(view: View, item: SecretOrConfig) -> list[SecretOrConfig]:
     return sorted(found, key=lambda version: version.revision)
 
 
+def version_with(view: View, item: SecretOrConfig, data: bytes) -> SecretOrConfig | None:
+    """Return the version that a release with `data` uses: the newest, or one that a revert has left in use."""
+    equal = (other for other in reversed(versions_of(view, item)) if other.spec.data == data)
+    return next((other for other in equal if not other.superseded_by or users_of(view, {key_of(other)})), None)
+
+
 def users_of(view: View, keys: Collection[SecretOrConfigKey]) -> list[Service]:
     return [service for service in view.services() if refers(service.spec, keys)]
 

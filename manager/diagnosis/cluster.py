@@ -10,6 +10,7 @@ from manager.diagnosis.finding import Code, Finding, Severity, Subject, SubjectK
 from manager.diagnosis.images import of_images
 from manager.diagnosis.nodes import of_nodes, subject_of_node
 from manager.diagnosis.paths import of_paths
+from manager.diagnosis.releases import of_releases
 from manager.diagnosis.routes import RouteCheck
 from manager.diagnosis.volumes import of_volumes
 from manager.store import View
@@ -19,8 +20,8 @@ _ORDER = {kind: number for number, kind in enumerate(SubjectKind)}
 
 
 def of_objects(view: View, now: int) -> list[Finding]:
-    """Return the findings about nodes, volumes, paths and images."""
-    return [*of_nodes(view), *of_volumes(view, now), *of_paths(view), *of_images(view)]
+    """Return the findings about nodes, volumes, paths, images and stacks."""
+    return [*of_nodes(view), *of_volumes(view, now), *of_paths(view), *of_images(view), *of_releases(view, now)]
 
 
 def of_managers(nodes: Iterable[Node]) -> Iterator[Finding]:

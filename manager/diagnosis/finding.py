@@ -11,6 +11,8 @@ from core.model.routes import Route
 from core.units import format_duration
 
 _USUAL_WAIT = 10 * SECOND
+ROLLBACK_WARNING = 3600 * SECOND
+"""How long (ns) an automatic rollback or a failed release needs attention."""
 START_TIME = 30 * SECOND
 """The time (ns) in which a program without a health check may still open its ports."""
 
@@ -78,6 +80,8 @@ class Code(StrEnum):
     """An update or rollback runs, waits or is paused."""
     ROLLED_BACK = "rolled-back"
     """The last update has failed and was rolled back."""
+    RELEASE = "release"
+    """A stack's newest release runs, has failed or was reverted."""
     REPLICAS = "replicas"
     """The service is stopped, or not all of its tasks exist yet."""
     IMAGE = "image"
@@ -116,13 +120,14 @@ class SubjectKind(StrEnum):
     VOLUME = "volume"
     PATH = "path"
     IMAGE = "image"
+    STACK = "stack"
     SERVICE = "service"
     TASK = "task"
     ROUTE = "route"
 
 
 class Subject(NamedTuple):
-    """The object that a finding is about. Routes have no id."""
+    """The object that a finding is about. Routes and stacks have no id."""
 
     kind: SubjectKind
     name: str = ""

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from core.clock import SECOND
 from core.labels import NO_NODE, STOPPED
 from core.model import Service, ServiceMode, Task, UpdateState
 from core.routes import ROUTER_NAME, is_router
@@ -11,7 +10,7 @@ from core.words import pluralize
 from manager.diagnosis import ambiguous_names, sidecars, volumes
 from manager.diagnosis.cron import of_cron_job
 from manager.diagnosis.failures import failures, not_restarted
-from manager.diagnosis.finding import Code, Finding, Severity, about, subject_of, whole_seconds
+from manager.diagnosis.finding import ROLLBACK_WARNING, Code, Finding, Severity, about, subject_of, whole_seconds
 from manager.diagnosis.images import missing_copies
 from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unplaced
@@ -24,8 +23,6 @@ from manager.sidecars import is_sidecar
 from manager.store import View
 from manager.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
 
-_ROLLBACK_WARNING = 3600 * SECOND
-"""How long (ns) an automatic rollback needs attention."""
 _ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK)
 """The usual remedies for these kinds change the service, which users cannot do with the router."""
 _OF_ROUTER = f"read `pyswarm service logs {ROUTER_NAME}`; `pyswarm router update` changes its image or restarts it"
@@ -68,8 +65,10 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
 
 def _halted(view: View, service: Service) -> Iterator[Finding]:
     if not has_completed(view, service) and not any(map(is_live, view.tasks_of_service(service.id))):
-        message = f"{service.spec.name} has not completed, and gets no further task because its release has ended"
-        yield Finding(Code.NOT_RESTARTED, Severity.ERROR, message, "to run it again, deploy the stack")
+        release = f"release {service.release.number}" if service.release else "its release"
+        message = f"{service.spec.name} has not completed, and gets no further task because {release} has ended"
+        advice = "it keeps that release's spec; check whether it has left half of its work. The next deployment runs it"
+        yield Finding(Code.NOT_RESTARTED, Severity.WARNING, message, advice)
 
 
 def _stopped_by_migration(service: Service) -> Finding | None:
@@ -114,7 +113,7 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
         age, reason = now - status.completed_at, _failure(view, task, cause) if task_id else cause
         yield Finding(
             Code.ROLLED_BACK,
-            Severity.WARNING if age < _ROLLBACK_WARNING else Severity.NOTE,
+            Severity.WARNING if age < ROLLBACK_WARNING else Severity.NOTE,
             f"the last update was rolled back {whole_seconds(age)} ago, because {reason}",
             f"the sidecars of {name} run with their previous specs"
             if status.is_for_sidecars

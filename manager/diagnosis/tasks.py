@@ -24,13 +24,13 @@ from manager.tasks import host_of, is_live
 
 _LASTING = 60 * SECOND
 """After this time (ns), a wrong address or the status 500 is not taken for a part of the program's start."""
-_UNCHECKED = f"; to start it unchecked, set the service's label {ready.LABEL}={ready.OFF}"
 _TO_BECOME_READY = {
-    ReadyState.NOT_LISTENING: f"check the port's number, and that the program starts{_UNCHECKED}",
+    ReadyState.NOT_LISTENING: "if the program does not just start slowly, check the port's number and its output",
     ReadyState.WRONG_ADDRESS: "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the "
     "environment variable HOSTNAME=0.0.0.0",
-    ReadyState.NO_RESPONSE: f"check that the program loads, and speaks the route's protocol{_UNCHECKED}",
-    ReadyState.SERVER_ERROR: f"correct the program, so that it responds to the route's path{_UNCHECKED}",
+    ReadyState.NO_RESPONSE: "if the program does not just load slowly, check that it speaks the route's protocol",
+    ReadyState.SERVER_ERROR: "correct the program, so that it responds to the route's path; to start it unchecked, set "
+    f"the service's label {ready.LABEL}={ready.OFF}",
 }
 
 

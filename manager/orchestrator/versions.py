@@ -39,7 +39,7 @@ class VersionReaper:
             if tx.mark - begin >= MAX_WRITES:
                 return now
             kind, item_id = key = self._versions.pop()
-            if tx.secret_or_config(key) is not None and not is_used(tx, key):
+            if key in self._old and tx.secret_or_config(key) is not None and not is_used(tx, key):
                 tx.delete(kind, item_id)
                 self._old.discard(key)
         return None
@@ -48,9 +48,9 @@ class VersionReaper:
         item, deleted = event.object, event.kind is EventKind.DELETE
         if isinstance(item, Secret | Config):
             key = key_of(item)
-            if deleted:
+            if deleted or not item.superseded_by:
                 self._old.discard(key)
-            elif item.superseded_by and key not in self._old:
+            elif key not in self._old:
                 self._old.add(key)
                 self._versions.add(key)
         elif not self._old:

@@ -30,6 +30,8 @@ _RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports", _FIRST_ROUTE)
 _WITHOUT_RESTART = ("TaskTemplate.Placement.", "TaskTemplate.RestartPolicy.")
 _DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StartInterval", "StopGracePeriod"}
 _SIZES = {option.field for option in OPTIONS if option.kind is Kind.SIZE}
+_BUILD = re.compile(r"(pyswarm\.invalid/[^@\"]+@sha256:[0-9a-f]{12})[0-9a-f]{52}")
+"""An image that the cluster stores. The group ends after the start of its digest."""
 _PRIVATE = re.compile(
     r"TaskTemplate\.(ContainerSpec\.(Env\.|Command|Args|Healthcheck\.Test|RunOptions\.(PostStart|PreStop))"
     r"|LogDriver\.Options\.|Networks\..*\.DriverOpts\.)|Volumes\..*\.backup-before"
@@ -81,6 +83,7 @@ class FieldChange(NamedTuple):
     def values(self) -> str:
         """A text such as `3 -> 5`. Of long values, it shows the place where they begin to differ."""
         texts = ["(none)" if item is None else json.dumps(item, ensure_ascii=False) for item in self[1:]]
+        texts = [_BUILD.sub(r"\1", text) for text in texts]
         if all(item is None or type(item) is int for item in self[1:]):
             name = self.field.rpartition(".")[2]
             unit = " CPUs" if name == "NanoCPUs" else ""

@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from core.errors import Unavailable
-from core.model import LogLine, Task, TaskState
+from core.model import LogLine, Secret, Task, TaskState
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
@@ -98,9 +98,10 @@ async def test_failed_migration_is_shown_with_its_output_and_changes_no_other_se
         await shop.end_migration("task: non-zero exit (1)")
     failed = await deploying
     assert (failed.exit, shop.image()) == (1, "app:1")
-    assert failed.stderr.startswith("shop did not come up:\nshop_migrate: task shop_migrate.1 on vm failed: task: non")
+    assert failed.stderr.startswith("Release 2 of shop did not come up:\nshop_migrate: task shop_migrate.1 on vm fail")
     assert failed.stderr.count("| column exists") == 1
     assert failed.stderr.endswith("Release 2 was reverted: release 1 serves\n")
+    assert "WARNING: stack shop: release 2 was reverted: shop_migrate: task" in (await shop.pyswarm("explain")).stdout
     assert "~ service shop_migrate: must run" in (await shop.pyswarm.run("stack", "plan", *shop.command[2:])).stdout
 
 
@@ -111,10 +112,33 @@ async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Sho
         terminal.press(b"\x03")
         assert await terminal.ended() == 130
     assert "Release 2 continues in the cluster, which undoes it if it fails" in terminal.text
+    for arguments in (("explain", "shop"), ("plan", *shop.command[2:])):
+        assert "note: release 2 is still running" in (await shop.pyswarm.run("stack", *arguments)).stderr
     task = await shop.migration()
     assert "Release 2 was cancelled" in (await shop.pyswarm("stack", "cancel", "shop")).stdout
     assert (shop.cluster.tasks[task.id].status.state, shop.image()) == (TaskState.SHUTDOWN, "app:1")
     assert "no release of shop is in progress" in (await shop.pyswarm.run("stack", "cancel", "shop")).stderr
+
+
+async def test_secret_that_is_taken_back_after_a_revert_restarts_no_task(shop: Shop):
+    def write(password: str, **web: object) -> None:
+        shop.write(1, secrets=["key"], **web)
+        shop.file.write_text(json.dumps(json.loads(shop.file.read_text()) | {"secrets": {"key": {"file": "key"}}}))
+        shop.file.with_name("key").write_text(password)
+
+    write("old")
+    await shop.pyswarm(*shop.command)
+    write("new", **NO_NODE)
+    assert "was reverted" in (await shop.pyswarm.run(*shop.command, "--timeout=1s")).stderr
+    before = shop.cluster.store.service_by_name("shop_web").spec
+    write("old")
+    plan = await shop.pyswarm.run("stack", "plan", *shop.command[2:])
+    assert plan.stdout == "~ secret shop_key: returns to data that is still in use\n"
+    await shop.pyswarm(*shop.command)
+    assert shop.cluster.store.service_by_name("shop_web").spec == before
+    assert (await shop.pyswarm("stack", "plan", *shop.command[2:])).stdout == "No changes.\n"
+    await shop.deploy(2)
+    assert shop.cluster.store.named(Secret, "shop_key").spec.data == b"old"
 
 
 async def test_superseded_deployment_exits_with_1(shop: Shop):

@@ -73,7 +73,7 @@ def cancel_release(tx: Transaction, stack: str, by: str) -> str:
     if release.state != State.REVERTING:
         if release.options.revert == Revert.NEVER:
             release = replace(release, options=replace(release.options, revert=Revert.DEFAULT))
-        _fail(tx, release, ReleaseCause(Cause.CANCELLED, f"{by or 'a user'} has cancelled the release"))
+        _fail(tx, release, ReleaseCause(Cause.CANCELLED, f"the release was cancelled by {by or 'a user'}"))
     halt_one_shots(tx, stack, stops_running=True)
     return release.id
 

@@ -29,6 +29,7 @@ from core.units import format_size
 from manager.certificates.secret_checks import check_new_version, check_own_certificates, uses_of
 from manager.control import secrets_and_configs
 from manager.control.networks import create_network
+from manager.control.references import version_with
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.steps import send
@@ -146,7 +147,7 @@ def submit_release(
 
 
 def store_file(tx: Transaction, spec: SecretOrConfigSpec, ids: IdSource, now: int) -> ReleasedObject | None:
-    """Create a secret or config, or add a version that no service uses yet. Return None if its data is unchanged."""
+    """Create a secret or config, or give its name to a version with this data. Return None if its data is unchanged."""
     kind = kind_of(spec)
     validate_secret_or_config_spec(spec)
     known: Secret | Config | None = tx.named(kind, spec.name)
@@ -158,7 +159,12 @@ def store_file(tx: Transaction, spec: SecretOrConfigSpec, ids: IdSource, now: in
     else:
         if kind is Secret:
             check_new_version(tx, known.id, spec.data, now, is_deployment=True)
-        secrets_and_configs.add_version(tx, kind, known.id, spec.data, new_id, keep_services=True)
+        if (used := version_with(tx, known, spec.data)) is None:
+            secrets_and_configs.add_version(tx, kind, known.id, spec.data, new_id, keep_services=True)
+        else:  # a copy would restart its services
+            new_id = used.id
+            tx.update(replace(known, superseded_by=new_id))
+            tx.update(replace(used, superseded_by="", revision=known.revision + 1))
     return ReleasedObject(noun_of(kind), spec.name, new_id, is_new=known is None)
 
 

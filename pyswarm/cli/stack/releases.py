@@ -17,6 +17,8 @@ from pyswarm.client.deployment.rollback import cancel_release
 from pyswarm.client.formatting import ago
 from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
 
+_WITH_CAUSES = 5
+"""The causes of failures among this number of the newest releases are listed below the table."""
 _COLUMNS = ("Release", "State", "Created", "By", "Commit", "Restorable", "Message")
 LISTING = Listing(
     headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Cause")},
@@ -37,8 +39,9 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
     if not found:
         raise click.ClickException(f"stack {stack} has no releases: only `pyswarm stack deploy` makes them")
     print_listing(LISTING, [_row(release) for release in found], template, quiet)
-    if "Cause" in found[0] and LISTING.is_table(template, quiet):
-        print_text(f"Release {found[0]['Number']}: {cause_of(found[0]['Cause'])}", err=True)
+    for release in found[:_WITH_CAUSES] if LISTING.is_table(template, quiet) else ():
+        if "Cause" in release:
+            print_text(f"Release {release['Number']}: {cause_of(release['Cause'])}", err=True)
     if names := found[0].get("Differs"):
         print_text(f"Changed since release {found[0]['Number']}, without a release: {', '.join(names)}", err=True)
 

@@ -37,3 +37,9 @@ def problem_lines(findings: Sequence[Json], explanation: Json) -> list[str]:
 
 def read_explanation(client: Client, name: str) -> Json:
     return client.get(path_to("/pyswarm/services", name) + "/explain")
+
+
+def release_findings(client: Client, stack: str) -> list[Json]:
+    """Return a finding if the stack's newest release runs, or has not succeeded."""
+    filters = {"stack": [stack], "code": ["release"]}
+    return unless_not_found(lambda path: client.get(path, {"filters": filters}), "/pyswarm/findings") or []

@@ -8,10 +8,11 @@ from core.sidecars import SHARES
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
+from pyswarm.client.deployment.explanations import release_findings
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import try_release
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.side_effects import has_data, restarted, warn_of_side_effects
+from pyswarm.client.deployment.side_effects import compare, restarted, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
@@ -23,6 +24,8 @@ from pyswarm.common.spec_changes import FieldChange, changes, other_versions, ro
 
 _SHARES_FIELD = f"Labels.{SHARES}"
 _PAUSED = ("paused", "rollback_paused")
+_Ids = dict[str, dict[str, str]]
+"""The ids of secrets and configs, by their kinds and names."""
 
 
 def plan_stack(
@@ -36,8 +39,13 @@ def plan_stack(
     prepare_services(client, known, existing, builds.services, options, reporter)
     tried = options.has_releases and try_release(client, desired, {}, options, reporter, is_dry_run=True)
     warn_of_side_effects(client, desired, restarted(client, desired, existing), known, reporter)
-    changed = _services(client, desired, existing, options.prune, show_values)
-    return [*needed_builds, *_new_objects(client, desired), *changed, *_repeated_runs(tried or {}, existing)]
+    ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")} for noun in NOUNS}
+    objects = list(_new_objects(client, desired, ids, bool(tried)))
+    changed = _services(client, desired, existing, ids, options.prune, show_values)
+    for finding in release_findings(client, desired.name) if tried else ():
+        if finding["Severity"] == "progress":
+            reporter.warn(f"note: {finding['Message']}")
+    return [*needed_builds, *objects, *changed, *_repeated_runs(tried or {}, existing)]
 
 
 def _repeated_runs(response: Json, existing: Mapping[str, Json]) -> Iterator[str]:
@@ -47,7 +55,8 @@ def _repeated_runs(response: Json, existing: Mapping[str, Json]) -> Iterator[str
             yield f"~ service {item['Name']}: must run, because it has not completed yet"
 
 
-def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:
+def _new_objects(client: Client, desired: DesiredStack, ids: _Ids, is_release: bool) -> Iterator[str]:
+    """Yield the lines for networks, secrets and configs. Write the versions that a release restores into `ids`."""
     networks = {network["Name"] for network in objects_of(client, "networks", desired.name)}
     for item in desired.networks:
         if item["Name"] not in networks:
@@ -55,19 +64,22 @@ def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:
             if ENCRYPTED in item["Options"]:
                 yield f"    {'encrypted' if is_encrypted(item['Options']) else 'not encrypted'} between nodes"
     for noun in NOUNS:
-        known = {item["Spec"]["Name"] for item in client.get(f"/{noun}s")}
         for item in desired.files[noun]:
-            if item["Name"] not in known:
+            if item["Name"] not in ids[noun]:
                 yield f"+ {noun} {item['Name']}"
-            elif not has_data(client, noun, item):
+            elif (found := compare(client, noun, item))["Same"]:
+                continue
+            elif is_release and found["ID"]:
+                ids[noun][item["Name"]] = found["ID"]
+                yield f"~ {noun} {item['Name']}: returns to data that is still in use"
+            else:
                 yield f"~ {noun} {item['Name']}: new data, which restarts the tasks that use it"
 
 
 def _services(
-    client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool, show_values: bool
+    client: Client, desired: DesiredStack, existing: Mapping[str, Json], ids: _Ids, prune: bool, show_values: bool
 ) -> Iterator[str]:
     names = network_names(client)
-    ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")} for noun in NOUNS}
     specs = ({} if prune else specs_of(existing)) | {service["Name"]: service for service in desired.services}
     for service in desired.services:
         if service["Name"] not in existing:

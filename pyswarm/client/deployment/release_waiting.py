@@ -160,7 +160,8 @@ class ReleaseWait:
         if cause["Code"] in _ENDED_BY_USERS:
             yield cause_of(cause)
             return
-        yield not_up(self._stack, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
+        subject = f"Release {release['Number']} of {self._stack}" if self._options.is_safe else self._stack
+        yield not_up(subject, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
         yield cause_of(cause)
         name = cause.get("Service")
         found = next((findings_of(item) for item in release["Services"] if item["Name"] == name), [])

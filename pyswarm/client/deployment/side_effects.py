@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache
+from itertools import starmap
 from posixpath import normpath
 
 from core import ready
@@ -21,20 +22,24 @@ def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, Json
     specs = [spec for spec in desired.services if spec["Name"] in existing and not is_job(spec)]
     networks = network_names(client) if specs else {}
     bodies = {(noun, body["Name"]): body for noun in NOUNS for body in desired.files[noun]}
-    is_new = cache(lambda item: item in bodies and not has_data(client, item[0], bodies[item]))
+    compared = cache(lambda item: compare(client, item[0], bodies[item]))
+
+    def is_new(item: tuple[str, str], used: str) -> bool:
+        found = compared(item) if item in bodies else {"Same": True}
+        return found["ID"] != used if "ID" in found else not found["Same"]
 
     def restarts(spec: Json) -> bool:
         current = existing[spec["Name"]]["Spec"]
         found = changes(current, spec, networks)
-        return any(change.restarts_tasks for change in found) or any(map(is_new, versions(current)))
+        return any(change.restarts_tasks for change in found) or any(starmap(is_new, versions(current).items()))
 
     return list(filter(restarts, specs))
 
 
-def has_data(client: Client, noun: str, body: Json) -> bool:
-    """Return whether the secret or config in the cluster has the data of `body`."""
+def compare(client: Client, noun: str, body: Json) -> Json:
+    """Compare the data of `body` with the cluster's secret or config. Daemons of version 0.3.0 return no `ID`."""
     path = path_to(f"/{noun}s", body["Name"])
-    return bool(client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})["Same"])
+    return client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})
 
 
 def warn_of_side_effects(

@@ -46,7 +46,7 @@ def _rollback_of(release: Json) -> str:
 def heading(release: Json) -> str:
     """Return a line like `Release 8 of shop, commit 3fa9c1d: 2 services change, 4 are unchanged`."""
     changed = len(changed_services(release))
-    kept = len(release["Services"]) - changed
+    kept = sum(item["Action"] == Action.KEEP for item in release["Services"])
     source = _rollback_of(release) or (commit_of(release) and f"commit {commit_of(release)}")
     counts = "1 service changes" if changed == 1 else f"{changed} services change"
     counts += f", {kept} {'is' if kept == 1 else 'are'} unchanged" if kept else ""

@@ -65,7 +65,7 @@ def _owner(finding: Json) -> tuple[str, str]:
     if subject["Type"] in _PAGES:
         title, page = _PAGES[subject["Type"]]
         return title, link(page)
-    if subject["Type"] in ("node", "volume"):
+    if subject["Type"] in ("node", "volume", "stack"):
         return subject["Name"], link(subject["Type"], subject["ID" if subject["Type"] == "node" else "Name"])
     return finding["Services"][0], link("service", finding["Services"][0])
 

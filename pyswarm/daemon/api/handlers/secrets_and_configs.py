@@ -6,6 +6,8 @@ from aiohttp import web
 
 from core.ids import is_id
 from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
+from manager.control.references import version_with
+from manager.store import lookup
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.http.errors import rpc
@@ -51,11 +53,16 @@ class _Writes:
         return json_response({"ID": version_id}, status=201)
 
     async def compare(self, request: web.Request) -> web.Response:
-        """Return in `Same` whether the newest version of a secret or config has the `Data` of the body."""
+        """Return in `Same` whether the newest version of a secret or config has the `Data` of the body.
+
+        `ID` is that of the version that a release with this data would use, if it needs no new one.
+        """
         cluster = control(request)
         data, _ = read_new_data(await read_body(request))
         is_same = await rpc(cluster.has_data(self._kind, request.match_info["ref"], data))
-        return json_response({"Same": is_same})
+        view, _ = await cluster.read_state()
+        used = version_with(view, lookup(view, self._kind, request.match_info["ref"]), data)
+        return json_response({"Same": is_same, "ID": used.id if used else ""})
 
     async def remove(self, request: web.Request) -> web.Response:
         await rpc(control(request).remove_secret_or_config(self._kind, request.match_info["ref"]))

@@ -48,7 +48,7 @@ def test_failed_migration_changes_no_dependent(
         assert shop.started[2:] == [("migrate", "fails:2")] * attempts * number
         assert shop.serving("web") == old
     messages = [finding.message for finding in of_service(shop.store, shop.named("migrate"), shop.now)]
-    assert "migrate has not completed, and gets no further task because its release has ended" in messages
+    assert "migrate has not completed, and gets no further task because release 3 has ended" in messages
 
 
 def test_task_that_never_starts_is_reverted_after_ten_minutes_and_the_old_task_stays() -> None:

@@ -1,12 +1,14 @@
 """Settings for all tests."""
 
 import gc
+import os
 import signal
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.tiers"]
+_LOG_LINES = 40
 
 # Disable Hypothesis's time limits, because tests must also pass on a slow machine.
 settings.register_profile("slow-machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -18,13 +20,19 @@ gc.disable()  # until the tests are collected: imports leave little garbage
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> None:
-    """Stop the time limit of a failed test before pytest writes the report.
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+    """Add the logs of the lab's daemons to the report of a failed test, and stop the test's time limit.
 
     If the limit ended during the report, this would end the whole run.
     """
     if call.excinfo is not None:
         signal.setitimer(signal.ITIMER_REAL, 0)
+        if item.get_closest_marker("lab") and os.geteuid() == 0:
+            from tests.support.lab import CONFIG
+
+            for log in sorted(CONFIG.root.glob("*/log/pyswarm.log")):
+                lines = log.read_text(errors="replace").splitlines()[-_LOG_LINES:]
+                item.add_report_section(call.when, f"log of {log.parents[1].name}", "\n".join(lines))
 
 
 def pytest_collection_finish() -> None:

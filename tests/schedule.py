@@ -17,6 +17,8 @@ _SHARED = "all other files that use the shared cluster"
 FIRST = (
     "tests/acceptance/power/test_random_cuts.py",
     "tests/acceptance/ship/test_first_screen.py",
+    "tests/acceptance/migration/test_06_ports.py",
+    "tests/acceptance/native/test_06_emulated_debian.py",
     "tests/lab/test_examples.py",
     "tests/lab/test_recovery.py",
     # These files share a cluster, and the first one creates it. They follow one another, because a file with hosts of

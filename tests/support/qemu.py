@@ -13,8 +13,13 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+import pytest
+
 from tests.support.apt import install
 
+_WALL_TIME = 5400
+"""Seconds. Beside other tests, QEMU may get only a third of a core."""
+emulated = pytest.mark.timeout(_WALL_TIME + 300)
 _QEMU = "qemu-system-x86_64"
 _FOLDER = Path("/var/cache/pyswarm-images/kernel")
 _BOOT_MODULES = ("virtio_pci", "9pnet_virtio", "9p", "overlay")
@@ -78,7 +83,7 @@ def run_in_qemu(
 
     With `slow_clock`, the busy guest's clock advances 1 ns per instruction, so emulation causes no timeouts.
     With `systemd`, the command runs in a service, and AppArmor is on.
-    Raises AssertionError if the command fails, or takes more than `timeout` seconds.
+    Raises AssertionError if the command fails, or takes more than `timeout` seconds of CPU time.
     """
     install(_QEMU, "qemu-system-x86")
     install("cpio", "cpio")
@@ -94,14 +99,14 @@ def run_in_qemu(
             *("-append", f"console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off apparmor={systemd:d}"),
             *("-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"),
         ]
-        limited = ["timeout", str(timeout), *arguments]
+        limited = ["timeout", str(_WALL_TIME), "prlimit", f"--cpu={timeout:.0f}", *arguments]
         with subprocess.Popen(limited, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as qemu:
             assert qemu.stdout is not None
             for data in qemu.stdout:
                 line = data.decode(errors="replace").replace("\r", "")
                 print(line, end="", flush=True)
                 output += line
-    assert f"{_END} 0\n" in output, f"the command has failed, or has not ended within {timeout:g} s"
+    assert f"{_END} 0\n" in output, f"the command has failed, or has not ended within {timeout:g} s of CPU time"
     return output
 
 

@@ -2,9 +2,10 @@
 
 from pathlib import Path
 
-from tests.support.qemu import run_tests_in_qemu
+from tests.support.qemu import emulated, run_tests_in_qemu
 
 
+@emulated
 def test_10_tunnel_works_with_the_wireguard_of_the_kernel() -> None:
     output = run_tests_in_qemu(Path(__file__).with_name("test_tunnel.py"), ("br_netfilter", "wireguard"), timeout=1500)
     assert "the tunnels use the kernel" in output

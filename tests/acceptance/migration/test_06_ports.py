@@ -5,7 +5,7 @@ from pathlib import Path
 from tests.support.handovers import migrate
 from tests.support.lab import fetch
 from tests.support.load import load_on
-from tests.support.qemu import run_tests_in_qemu
+from tests.support.qemu import emulated, run_tests_in_qemu
 from tests.support.swarm import both_clusters, web_service
 from tests.support.waiting import wait_for
 
@@ -38,6 +38,7 @@ def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() 
             host.run("curl", "--fail", "--silent", f"http://127.0.0.1:{PORT}/")
 
 
+@emulated
 def test_06_port_of_swarms_routing_mesh_is_handed_over_on_a_kernel_with_ipvs() -> None:
     tests = Path(__file__).with_name("routing_mesh.py")
     run_tests_in_qemu(tests, ("br_netfilter", "ip_vs", "ip_vs_rr"), timeout=1700, slow_clock=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.qemu import run_in_qemu
+from tests.support.qemu import emulated, run_in_qemu
 
 _PACKAGES = ("core", "identity", "ingress", "manager", "proto", "pyswarm", "raft", "worker", "tests/support")
 _CONTRACT = """
@@ -28,10 +28,12 @@ def apparmor(tmp_path: Path) -> str:
     return str(next(tmp_path.glob("*.deb")))
 
 
+@emulated
 def test_06_tasks_are_confined_or_fail(apparmor: str) -> None:
     command = [sys.executable, "-m", "tests.support.emulated_node", apparmor]
     run_in_qemu(command, timeout=1700, slow_clock=True, systemd=True)
 
 
+@emulated
 def test_04_contract_holds_with_crun_on_cgroup_v2(apparmor: str) -> None:
     run_in_qemu(["sh", "-ec", _CONTRACT, sys.executable, apparmor], timeout=1700, slow_clock=True, systemd=True)

@@ -83,6 +83,8 @@ def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:
         if failed and service.cron is None:  # `of_cron_job` reports the whole run
             message = f"the job has failed: its restart policy does not retry {failed} {pluralize(failed, 'task')}"
             yield Finding(Code.NOT_RESTARTED, Severity.ERROR, message, "to run the job again", command=again)
+    elif ended and not failed and service.release is not None and service.release.is_one_shot:
+        yield Finding(Code.NOT_RESTARTED, Severity.NOTE, f"{name} has completed in release {service.release.number}")
     elif ended:
         yield Finding(
             Code.NOT_RESTARTED,

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from core.model import Release
 from core.releases import ACTIVE, Cause, State
-from manager.diagnosis.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind
+from manager.diagnosis.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
 from manager.releases import changed_services, releases_of, services_of
 from manager.store import View
 
@@ -27,7 +27,8 @@ def _outcome(release: Release, now: int) -> tuple[Severity, str] | None:
     name, cause = f"release {release.number}", release.cause
     if release.state in ACTIVE:
         changed = ", ".join(member.name for member in changed_services(release))
-        return Severity.PROGRESS, f"{name} is still {release.state}; it changes {changed}"
+        age = whole_seconds(now - release.meta.created_at)
+        return Severity.PROGRESS, f"{name} is still {release.state} after {age}; it changes {changed}"
     if cause is None or release.state == State.SUPERSEDED:
         return None
     needs_attention = cause.code != Cause.CANCELLED and now - release.meta.updated_at < ROLLBACK_WARNING

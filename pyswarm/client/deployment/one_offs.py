@@ -6,6 +6,7 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, desired_stack
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.releases import with_cluster_settings
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.deployment.supporting_objects import create_objects
@@ -22,7 +23,7 @@ def spec_from_files(
     """
     desired = desired_stack(client, stack, stack.deployed_as, options, reporter)
     spec = next(spec for spec in desired.services if spec["Name"] == service_name(desired.name, key))
-    builds = StackBuilds(client, desired, options, reporter)
+    builds = StackBuilds(client, desired, with_cluster_settings(client, options, reporter), reporter)
     builds.run(only=spec["Name"])
     for archive in desired.copied.archives:
         store_archive(client, archive, reporter.start_progress())

@@ -57,6 +57,8 @@ def progress_of(item: Json) -> str:
     """Return how far a release has come with one of its services."""
     tasks = f"{item.get('Running', 0)} out of {item.get('Desired', 0)} tasks"
     match item["Progress"]:
+        case Progress.WAITING if item["Name"] in item.get("WaitsFor", ()):
+            return "waits for its run in an earlier release"
         case Progress.WAITING:
             return f"waits for {', '.join(item['WaitsFor'])}" if item.get("WaitsFor") else "starting"
         case Progress.UPDATING:

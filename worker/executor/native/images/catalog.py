@@ -1,9 +1,11 @@
 """What podman's store contains. It is kept in memory, so that the start of a task runs no podman."""
 
 import asyncio
+import base64
 import hashlib
 import json
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -116,7 +118,9 @@ class Catalog:
 
     def _configuration(self, digest: str) -> Mapping[str, Any]:
         """Read the original, because `podman image inspect` drops the health check of an image in the OCI format."""
-        for path in (self._folder / digest).iterdir():
+        # A pull of the same image replaces the file, and a listing of the folder could miss it meanwhile.
+        path = self._folder / digest / f"={base64.b64encode((_ID_PREFIX + digest).encode()).decode()}"
+        with suppress(FileNotFoundError):
             if hashlib.sha256(data := path.read_bytes()).hexdigest() == digest:
                 return dict(json.loads(data))
         raise TaskError("the image has no configuration; build it again if it has the old manifest format 1")

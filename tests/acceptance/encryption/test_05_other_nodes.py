@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from core.model.tunnels import PORT, USERSPACE
-from core.ports import DATA_PATH_PORT
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.containers import SERVER, containers
 from tests.support.encrypted_cluster import captured
@@ -52,7 +51,7 @@ def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_
             assert {task["NodeID"] for task in tasks} == {cluster.nodes()["m1"]["ID"]}
             for host in cluster.hosts:  # the relays forward over TLS
                 cluster.answers(host, 8080, 3)
-        assert not capture.to_port(DATA_PATH_PORT)
+        assert not capture.vxlan_data()  # nodes send probes until they have removed the plain ingress network
 
         explained = cluster.pyswarm("m1", "service", "explain", "inner", check=False)
         print(explained)

@@ -192,7 +192,8 @@ class DockerContainers(ContainerTable):
 
     async def _state(self, container: Container) -> Object:
         """Return the container's inspected State; empty if it cannot be read."""
-        state: Object = (await self._details(container)).get("State", {})
+        details = await self._details(container)
+        state: Object = details["State"] if details else {}
         return state
 
     async def _details(self, container: Container) -> Object:

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -11,7 +12,7 @@ from typing import Any, NamedTuple
 import psutil
 import pytest
 
-from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, end, fetch, ignoring_errors, new_hosts
+from tests.support.lab import PYSWARM, SILENCE, SLOW_HEARTBEAT, Cluster, end, fetch, ignoring_errors, new_hosts
 from tests.support.lab_images import layer_of, push, runnable
 from tests.support.load import load_on
 from tests.support.native_hosts import leftovers
@@ -264,6 +265,16 @@ def test_3_killed_sidecar_restarts_alone_and_killed_main_task_with_it(cluster: C
         check_connected(cluster, last)
 
 
+@pytest.fixture
+def long_heartbeat(cluster: Cluster) -> Iterator[None]:
+    """Keep a node ready during two restarts in a row. If it counted as down, its tasks would be replaced."""
+    cluster.pyswarm("m1", "update", "--dispatcher-heartbeat", "20s")
+    time.sleep(SILENCE / 2)  # the next heartbeat sets the longer deadline
+    yield
+    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
+
+
+@pytest.mark.usefixtures("long_heartbeat")
 def test_3_restarted_daemons_and_a_new_leader_replace_nothing(cluster: Cluster, tmp_path: Path) -> None:
     deploy(cluster, tmp_path, {"web": web(), "proxy": proxy()})
     found = on_each_host(cluster)

@@ -86,7 +86,7 @@ class Docker:
     def export(self, image: str, folder: Path, stored_size: StoredSize | None = None) -> list[SavedImage]:
         """Write the blobs of the image with this id into `folder`. Layers that `stored_size` knows may be left out."""
         if stored_size is not None:
-            # A rootless engine cannot reach the endpoint. Other errors occur again below, and are reported there.
+            # A push only saves time, and a rootless engine cannot reach the endpoint. So any error leads to `save`.
             with suppress(PyswarmError, OSError):
                 if host := self._local_host():
                     return self._push(host, image, BlobFolder(folder), stored_size)

@@ -1,10 +1,11 @@
 """Compose files with random texts and values are parsed, interpolated, merged and printed."""
 
 import json
+import re
 from contextlib import suppress
 
 import yaml
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
@@ -81,6 +82,8 @@ def variable(inner):
         results = ("", default[1]) if operator.endswith("+") else (default[1], value or "")
         return f"${{{name}{operator}{default[0]}}}", results[is_set]
 
+    # Compose ends a default of several lines at a closing brace in its first line.
+    inner = inner.filter(lambda default: not re.match(r".*}.*\n", default[0]))
     return st.builds(build, st.sampled_from(["SET", "EMPTY", "NONE"]), st.sampled_from([":-", "-", ":+", "+"]), inner)
 
 
@@ -96,6 +99,7 @@ EXPRESSIONS = st.recursive(
 
 
 @given(EXPRESSIONS)
+@example(("${SET:-${SET}\n}", "value\n}"))
 def test_nested_variables_are_interpolated(expression):
     text, value = expression
     assert interpolated(text) == value

@@ -23,9 +23,9 @@ from identity.root import issue
 from tests.support.fake_executor import FakeExecutor
 from tests.support.no_published_ports import NoPublishedPorts
 from worker.agent import Agent
-from worker.connections import Connections
 from worker.database import MemoryDatabase
 from worker.link import Connect
+from worker.session.connections import Connections
 
 _DAY = 24 * 3600 * SECOND
 

@@ -30,9 +30,9 @@ from core.interpreter import tune_interpreter
 from core.logs import configure
 from core.model import TaskState
 from manager.control import ControlApi
-from manager.manager import Manager
-from manager.store import View
-from manager.streams import Streams
+from manager.server.manager import Manager
+from manager.state.store import View
+from manager.streams.node_streams import Streams
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import LocalNode

@@ -25,9 +25,9 @@ from core.model import (
     TaskStatus,
 )
 from manager.control.services import create_service, update_service
-from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
-from manager.store import Store, Transaction, encode_entry
+from manager.state.controller_runner import ControllerRunner
+from manager.state.store import Store, Transaction, encode_entry
 
 ROUNDS = 5
 _NOW = 1_800_000_000 * 10**9

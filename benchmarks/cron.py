@@ -16,7 +16,7 @@ from benchmarks.report import publish, report_progress
 from benchmarks.sides import CONFIG
 from benchmarks.target import Pyswarm, Target
 from benchmarks.writes import cluster
-from core.cron import CRON, OVERLAP, Overlap
+from core.settings.cron import CRON, OVERLAP, Overlap
 from pyswarm.client.connection import Client
 
 JOBS = 1000

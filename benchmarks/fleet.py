@@ -40,10 +40,10 @@ from core.model import (
     TaskState,
 )
 from manager.ca import new_cluster
-from manager.config import Bootstrap, ManagerConfig
 from manager.dispatcher import DispatcherServicer
-from manager.manager import Manager
-from manager.store import Commit
+from manager.server.config import Bootstrap, ManagerConfig
+from manager.server.manager import Manager
+from manager.state.store import Commit
 from tests.support.direct import connect_directly
 
 PORT = 24377

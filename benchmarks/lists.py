@@ -60,9 +60,9 @@ from core.model import (
     TaskStatus,
 )
 from manager.ca import new_cluster
-from manager.config import Bootstrap, ManagerConfig
-from manager.manager import Manager
-from manager.store import Transaction
+from manager.server.config import Bootstrap, ManagerConfig
+from manager.server.manager import Manager
+from manager.state.store import Transaction
 
 REPLICAS = 100
 LARGE = "large"

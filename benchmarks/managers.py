@@ -26,11 +26,11 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from manager.config import Bootstrap, ManagerConfig
 from manager.dispatcher.leader_term import LeaderTerm
 from manager.dispatcher.session import AgentSession
-from manager.manager import Manager
-from manager.store import Commit, EventKind
+from manager.server.config import Bootstrap, ManagerConfig
+from manager.server.manager import Manager
+from manager.state.store import Commit, EventKind
 from proto.dispatcher_pb2 import AgentMessage
 
 MANAGERS = 3

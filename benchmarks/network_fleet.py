@@ -31,8 +31,8 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from manager.distribution.network_state import NetworkTable, NodeNetworks
-from manager.manager import Manager
+from manager.networks.network_state import NetworkTable, NodeNetworks
+from manager.server.manager import Manager
 
 TASKS = 100
 """Each service has this number of tasks. Each network has this number of nodes."""

@@ -5,7 +5,7 @@ from typing import Protocol
 
 from benchmarks.raft_load import REQUEST_BYTES, key_of, put_request
 from core.model import ContainerSpec, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus
-from manager.store import Change, EventKind, Store
+from manager.state.store import Change, EventKind, Store
 from raft import StateMachine
 
 FILL = b"fill"

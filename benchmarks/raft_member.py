@@ -23,7 +23,7 @@ from core.ids import new_id
 from core.interpreter import tune_interpreter
 from core.logs import configure
 from core.model import Role
-from core.rpc import abort
+from core.transport.rpc import abort
 from identity.channels import SERVER_OPTIONS, listen
 from identity.model import MANAGER_NAME
 from identity.root import create_root

@@ -25,7 +25,7 @@ from typing import Any
 
 from benchmarks.report import in_turns, publish, report_progress, summary
 from core.model.routes import Route
-from core.routes import ROUTER_NAME, route_labels
+from core.settings.routes import ROUTER_NAME, route_labels
 from tests.clients.run import TRAEFIK, install_from_conda
 from tests.clients.traefik_image import IMAGE, import_traefik
 from tests.support.lab import CONFIG, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts

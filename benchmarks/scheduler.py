@@ -29,9 +29,9 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.controller_runner import ControllerRunner
 from manager.scheduler import Scheduler
-from manager.store import Commit, Store, encode_entry
+from manager.state.controller_runner import ControllerRunner
+from manager.state.store import Commit, Store, encode_entry
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,7 @@ from benchmarks.report import publish, report_progress, summary
 from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
-from manager.manager import Manager
+from manager.server.manager import Manager
 from pyswarm.cli.stack.plan import CHANGES
 from tests.support.fake_engine import FakeEngine
 

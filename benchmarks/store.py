@@ -33,9 +33,9 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
-from manager.store import Change, EventKind, Store, encode_entry
+from manager.state.controller_runner import ControllerRunner
+from manager.state.store import Change, EventKind, Store, encode_entry
 
 REPLICAS = 100
 _PER_ENTRY = 500

@@ -21,7 +21,7 @@ PyswarmError
 +-- UnknownOutcome       the change may or may not have been made
 +-- Internal             a bug in pyswarm
 
-`code` is the name of the error's gRPC status. core.rpc converts errors to statuses and back.
+`code` is the name of the error's gRPC status. core.transport.rpc converts errors to statuses and back.
 """
 
 LEAVE_DELETES = (

@@ -6,5 +6,6 @@ MAX_FAILURES = 5
 """A node counts as faulty for a service after this number of recent failures of the service's tasks."""
 SITE_PREFIX = 16
 """The prefix length of a site's or cloud network's IPv4 range. Larger routes are summaries that are mostly unused."""
+MAX_REPLICAS = 100_000
 MAX_SERVICE_NAME = 63
 """The length of a DNS label."""

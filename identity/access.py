@@ -12,7 +12,7 @@ from google.protobuf import descriptor_pool
 
 from core.clock import SECOND, Clock, WallClock
 from core.errors import InvalidArgument, PermissionDenied, PyswarmError, Unauthenticated
-from core.rpc import abort
+from core.transport.rpc import abort
 from identity.certificates import Leaf, pem_signed_by, read_leaf
 from identity.model import NodeIdentity
 from proto import access_pb2

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
 from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
-from core.port_handover import STILL_BOUND, TAKEN_OVER
+from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
 from ingress.control import parse_text
 
 ExportKey = tuple[str, int]

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from core.errors import Unavailable
 from core.logs import logger
-from core.pipes import reading
+from core.transport.pipes import reading
 from ingress.control import READY, Settings
 
 START_LIMIT = 10.0

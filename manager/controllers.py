@@ -4,37 +4,36 @@ from collections.abc import Callable, Sequence
 
 from core.ids import IdSource
 from manager.allocator import Allocator
-from manager.autoscaler.controller import Autoscaler
-from manager.autoscaler.readings import Readings
 from manager.ca import RootRotator
-from manager.certificates.keeper import CertificateKeeper
 from manager.dispatcher import Orphans
 from manager.images.keeper import ImageKeeper
 from manager.orchestrator import (
-    CanarySupervisor,
     ConstraintEnforcer,
-    Controller,
     GlobalOrchestrator,
-    JobOrchestrator,
     Reaper,
     Rebalancer,
     ReplicatedOrchestrator,
-    SidecarOrchestrator,
     Starter,
     StartOrder,
     UpdateSupervisor,
     VersionReaper,
 )
-from manager.orchestrator.canary import Traffic
-from manager.orchestrator.cron import CronScheduler
-from manager.orchestrator.leases import Leases
-from manager.orchestrator.path_keeper import PathKeeper
-from manager.orchestrator.router_keeper import RouterKeeper
-from manager.orchestrator.volume_keeper import VolumeKeeper
-from manager.paths.advice import access_of
+from manager.routing.canary import CanarySupervisor, Traffic
+from manager.routing.certificates.keeper import CertificateKeeper
+from manager.routing.router_keeper import RouterKeeper
 from manager.routing.traffic import ServiceTraffic
 from manager.scheduler import Scheduler
-from manager.volumes.placement import VolumePlacement
+from manager.state.controller_runner import Controller
+from manager.storage.paths.advice import access_of
+from manager.storage.paths.keeper import PathKeeper
+from manager.storage.volumes.keeper import VolumeKeeper
+from manager.storage.volumes.placement import VolumePlacement
+from manager.workloads.autoscaler.controller import Autoscaler
+from manager.workloads.autoscaler.readings import Readings
+from manager.workloads.cron import CronScheduler
+from manager.workloads.jobs import JobOrchestrator
+from manager.workloads.one_offs import Leases
+from manager.workloads.sidecars import SidecarOrchestrator
 
 
 def new_controllers(

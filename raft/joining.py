@@ -8,7 +8,7 @@ import grpc
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, FailedPrecondition, NotLeader, PyswarmError, Unavailable, UnknownOutcome
 from core.levels import LEVEL
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from proto import raft_pb2 as pb

@@ -28,30 +28,30 @@ from core.model import (
     VolumeOrders,
 )
 from core.model.routing import RouterChange, RouterProxy
-from core.port_table import PortTable
 from core.timing import AgentTiming, Timeouts
+from core.transport.port_table import PortTable
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
-from worker.connections import TOLERANCE
 from worker.database import Database
 from worker.executor import Controller, Executor
+from worker.executor.secrets_and_configs import SecretsAndConfigs
+from worker.feeds.networks import NetworksFollower
+from worker.feeds.ports import PortsFollower
+from worker.feeds.router import RouterFollower
 from worker.images import Images
-from worker.keeper import SessionKeeper
 from worker.link import Connect
-from worker.managers import ManagerList
 from worker.network import Networks, NoNetworks
-from worker.network_updates import NetworksFollower
 from worker.node_watch import NodeWatch
-from worker.published import PortsFollower
-from worker.reporter import Reporter
-from worker.router_updates import RouterFollower
-from worker.secrets_and_configs import SecretsAndConfigs
-from worker.session import Session
-from worker.standby import Standbys
+from worker.session.connections import TOLERANCE
+from worker.session.keeper import SessionKeeper
+from worker.session.managers import ManagerList
+from worker.session.session import Session
+from worker.session.standby import Standbys
 from worker.streams import StreamServer
-from worker.task_manager import TaskManager
+from worker.tasks.reporter import Reporter
+from worker.tasks.task_manager import TaskManager
+from worker.tasks.worker import Worker
 from worker.volumes import Volumes
-from worker.worker import Worker
 
 _RENEWAL_TIME = 100.0
 """If the cluster has grown, its agents open new sessions with longer ping times within this time (in seconds). With
@@ -253,7 +253,7 @@ class Agent:
             accepts_images=self._images is not None,
         )
 
-    # The next methods implement `worker.session.Handler`.
+    # The next methods implement `worker.session.session.Handler`.
 
     def on_welcome(self, term: int) -> None:
         self._standbys.term = term

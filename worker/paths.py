@@ -14,8 +14,8 @@ from pathlib import Path
 from core.linux.filesystems import is_on_network
 from core.model import MountType, NodeVolumes, PathKind, PathOrder, PathState, Task
 from core.model.paths import is_lost, is_same
-from core.paths import PLACEHOLDERS, holds_data, is_everywhere
-from core.socket_mounts import normal_path
+from core.settings.paths import PLACEHOLDERS, holds_data, is_everywhere
+from core.settings.socket_mounts import normal_path
 from worker.executor import VolumeGuard
 from worker.task_errors import TaskError, TemporaryError
 

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from subprocess import PIPE, Popen
 
-from core.pipes import reading
+from core.transport.pipes import reading
 
 DIES_WITH_DAEMON = ("setpriv", "--pdeathsig", "KILL")
 """Put this before a command that must not outlive the daemon."""

@@ -34,6 +34,6 @@ class AutoscaleStatus:
     loads: tuple[Load, ...] = ()
     """Only the metrics that have samples."""
     hold: str = ""
-    """Why the number of replicas does not follow the load: a value of `core.autoscale.Hold`, or empty."""
+    """Why the number of replicas does not follow the load: a value of `core.settings.autoscale.Hold`, or empty."""
     shrinks_at: int = 0
     """With the hold `down-after`: when the service shrinks if the load stays as it is."""

@@ -36,7 +36,7 @@ class DroppedTimes:
     first: int = 0
     last: int = 0
     count: int = 0
-    """At most `core.cron.MAX_COUNTED`, which stands for this number or more."""
+    """At most `core.settings.cron.MAX_COUNTED`, which stands for this number or more."""
     reason: str = ""
     """A clause that can follow "because"."""
 

@@ -72,7 +72,7 @@ class ImageOrder:
     sources: tuple[ImageSource, ...] = ()
     """The other holders, best first."""
     ticket: str = field(default="", repr=False)
-    """What this node shows to a source (see `core.images.ticket_for`)."""
+    """What this node shows to a source (see `core.docker.images.ticket_for`)."""
     key: bytes = field(default=b"", repr=False)
     """Only for holders, which check other nodes' tickets with it."""
     held_since: int = 0

@@ -36,7 +36,7 @@ class PublishedPort:
     """The version of the PROXY protocol header; 0 for no header."""
     host_ip: str = ""
     takes_over: bool = False
-    """Whether the kernel forwards the port even while another program has bound it (core.port_handover)."""
+    """Whether the kernel forwards the port even while another program has bound it (core.settings.port_handover)."""
 
     @property
     def binding(self) -> Binding:

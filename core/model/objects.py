@@ -385,7 +385,7 @@ class Volume:
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """The labels that apply, for `core.volumes.settings_of`."""
+        """The labels that apply, for `core.settings.volumes.settings_of`."""
         return {**self.mount_labels, **self.spec.labels}
 
     @property
@@ -500,7 +500,7 @@ class Release:
     stack: str = ""
     number: int = 0
     state: str = ""
-    """A `core.releases.State`."""
+    """A `core.settings.releases.State`."""
     options: ReleaseOptions = field(default_factory=ReleaseOptions)
     services: tuple[ReleasedService, ...] = ()
     """All services of the stack, each after those that it waits for."""
@@ -534,7 +534,7 @@ class ReleaseResult:
     """The response to a `ReleaseRequest`."""
 
     outcome: str = ""
-    """A `core.releases.Outcome`."""
+    """A `core.settings.releases.Outcome`."""
     release: Release | None = None
     objects: tuple[ReleasedObject, ...] = ()
     skipped: tuple[str, ...] = ()

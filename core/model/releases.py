@@ -1,4 +1,4 @@
-"""The parts of a release, and the requests that make one. core.releases has the values of their codes."""
+"""The parts of a release, and the requests that make one. core.settings.releases has the values of their codes."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

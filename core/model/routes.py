@@ -1,4 +1,4 @@
-"""Routes: the host names and paths under which services answer. core/routes.py reads them from labels."""
+"""Routes: the host names and paths under which services answer. core/settings/routes.py reads them from labels."""
 
 from dataclasses import dataclass
 
@@ -12,7 +12,7 @@ class Route:
     port: int = 0
     """The port in the tasks."""
     tls: str = "auto"
-    """`auto`, `internal`, `off` or `secret:NAME`. See `core.routes.tls_of`."""
+    """`auto`, `internal`, `off` or `secret:NAME`. See `core.settings.routes.tls_of`."""
     protocol: str = "http"
     """What the router speaks to the tasks: `http`, `https`, or `h2c` for HTTP/2 without TLS, as gRPC needs it."""
     sticky: bool = False

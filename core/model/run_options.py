@@ -1,4 +1,4 @@
-"""Options of `docker run` that Docker's services lack. core.run_options describes them."""
+"""Options of `docker run` that Docker's services lack. core.settings.run_options describes them."""
 
 from dataclasses import dataclass
 

@@ -121,7 +121,7 @@ class MountType(IntEnum):
 
 
 class ReadyState(IntEnum):
-    """The result of the check of a task's ports (core.ready)."""
+    """The result of the check of a task's ports (core.settings.ready)."""
 
     NOT_LISTENING = 0
     WRONG_ADDRESS = 1

@@ -69,13 +69,13 @@ class NodeDescription:
     version: str = ""
     """The node's version of pyswarm; empty before 0.3.0."""
     volume_features: tuple[str, ...] = ()
-    """What the node can do with volumes (see `core.volumes.HOMES`)."""
+    """What the node can do with volumes (see `core.settings.volumes.HOMES`)."""
     host_routes: tuple[str, ...] = ()
     """Other subnets to which the node's host has routes. The cluster's networks avoid them if they can."""
     daemon_errors: tuple[str, ...] = ()
     """Failures of the daemon's background work."""
     engine_features: tuple[str, ...] = ()
-    """The runtimes and the kinds of devices that the node's engine offers (see core.run_options)."""
+    """The runtimes and the kinds of devices that the node's engine offers (see core.settings.run_options)."""
     encryption_problem: str = ""
     """Why the node lacks the network feature `wireguard`, with advice. It matters only for encrypted networks."""
     reports: tuple[NodeReport, ...] = ()
@@ -166,7 +166,7 @@ class ContainerStatus:
 
 @dataclass(frozen=True, slots=True)
 class Readiness:
-    """The latest check of a task's ports (core.ready)."""
+    """The latest check of a task's ports (core.settings.ready)."""
 
     state: ReadyState = ReadyState.NOT_LISTENING
     port: int = 0

@@ -202,7 +202,7 @@ class LocalVolume:
     size: int = 0
     """Measured only for volumes with a marker file."""
     options: str = ""
-    """The result of `core.volumes.options_digest`; empty for the driver `local` without options."""
+    """The result of `core.settings.volumes.options_digest`; empty for the driver `local` without options."""
     error: str = ""
     """Why the node cannot prepare the volume."""
 
@@ -335,7 +335,7 @@ class VolumeJob:
     """The same for the sender and the receiver, and different for each volume and attempt."""
     images: tuple[VolumeImage, ...] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
-    """The volume's settings, for `core.volumes.settings_of`."""
+    """The volume's settings, for `core.settings.volumes.settings_of`."""
     repository: str = ""
     credentials: bytes = field(default=b"", repr=False)
     """The data of the backup target's secret."""

@@ -1,20 +1,21 @@
 """Keeps the kernel's forwarding of published ports equal to the wanted state."""
 
 import asyncio
+import json
 import socket
 import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
-from core.errors import PyswarmError
-from core.linux.conntrack import Connections
+from core.errors import FailedPrecondition, PyswarmError
+from core.host_addresses import covers
+from core.linux.conntrack import Connections, Flow
 from core.linux.filter_tables import FilterTables, OptionalTable, remove_tables
 from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
 from core.logs import logger
 from core.model import Binding, IngressNetwork, PublishedPort
-from ingress.kernel.addresses import ipv4_addresses
-from ingress.kernel.flows import is_outdated
+from core.programs import run_program
 from ingress.kernel.links import clean, is_prepared, prepare
 from ingress.kernel.rules import FAST_PATH, TABLES, Bridge, fast_path_table, forwarded_udp_ports, marks_of_task, tables
 from ingress.kernel.user_rules import UserRules
@@ -172,3 +173,28 @@ def remove_from_kernel() -> None:
         remove_tables(nftables, TABLES)
     finally:
         nftables.close()
+
+
+def ipv4_addresses(*interface: str) -> list[str]:
+    """Return the addresses of the interface, or of all interfaces. Blocks. Raises FailedPrecondition and OSError."""
+    done = run_program(["ip", "-json", "-4", "address", "show", *interface])
+    if done.returncode:
+        raise FailedPrecondition(f"`ip address show` failed: {done.stderr.strip()}")
+    return [item["local"] for link in json.loads(done.stdout) for item in link.get("addr_info", ())]
+
+
+def is_outdated(flow: Flow, ports: Collection[Binding], own: Collection[str], tasks: Collection[str]) -> bool:
+    """Return whether the flow must be deleted, so that the rules apply to its next datagram.
+
+    `ports` are the UDP ports that the kernel forwards, and `own` are this node's addresses. `tasks` are the addresses
+    in the ingress network.
+    """
+
+    def is_published(address: str, number: int) -> bool:
+        return any(port.port == number and covers(port.host_ip, address) for port in ports)
+
+    if flow.responder != flow.destination and flow.responder in tasks:
+        return not is_published(flow.destination, flow.destination_port)
+    if flow.source in own:  # a program that had the port before may have sent the first datagram
+        return flow.destination not in own and is_published(flow.source, flow.source_port)
+    return flow.destination in own and is_published(flow.destination, flow.destination_port)

@@ -8,8 +8,8 @@ import ssl
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from core.client_addresses import source_of_address
 from core.errors import PermissionDenied
+from core.transport.client_addresses import source_of_address
 from ingress.io.capacity import SourceCapacity
 from ingress.io.loop import WRITE
 from ingress.io.sockets import Dial, Listener, tune_for_relays

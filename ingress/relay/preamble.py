@@ -4,7 +4,7 @@ import socket
 from array import array
 from collections.abc import Callable
 
-from core import bulk
+from core.transport import bulk
 from ingress.io.loop import READ, Loop
 from ingress.relay.mux import HANDSHAKE_LIMIT
 

@@ -9,11 +9,11 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from core import bulk
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Binding
 from core.model import Protocol as Transport
+from core.transport import bulk
 from identity.model import PemBundle
 from ingress import control
 from ingress.control import Message, Settings

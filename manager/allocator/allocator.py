@@ -22,18 +22,18 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from core.sidecars import NETWORK
+from core.settings.sidecars import NETWORK
 from manager.allocator.hosts import conflicts
 from manager.allocator.networks import NetworkTable
 from manager.allocator.peers import peers_of
 from manager.allocator.ports import PortTable
-from manager.ingress_network import needs_route_address, successor_of
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import may_still_run
-from manager.sidecars import shares_of
-from manager.store import Event, EventKind, Transaction, View
-from manager.tasks import is_dead, is_wanted
-from manager.worklist import Worklist
+from manager.queries.ingress_network import needs_route_address, successor_of
+from manager.queries.sidecars import shares_of
+from manager.queries.tasks import is_dead, is_wanted
+from manager.state.store import Event, EventKind, Transaction, View
+from manager.state.worklist import Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -43,7 +43,7 @@ NO_INGRESS = "routes need an ingress network: run `pyswarm network create --ingr
 
 
 class Allocator:
-    """Implements `manager.orchestrator.Controller`.
+    """Implements `manager.state.controller_runner.Controller`.
 
     An object that lacks a port, subnet or address waits until another object releases one.
     """

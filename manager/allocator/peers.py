@@ -1,11 +1,11 @@
-"""Tells a new task what the other tasks of its service have shown, for the check of its readiness (core.ready)."""
+"""Tells a new task what the other tasks of its service have shown, for the check of its readiness."""
 
 from itertools import islice
 
 from core.model import Peers, ReadyState, Task
-from core.ready import valid_settings
-from manager.store import View, slot_of
-from manager.tasks import is_running
+from core.settings.ready import valid_settings
+from manager.queries.tasks import is_running
+from manager.state.store import View, slot_of
 
 _MAX_OTHERS = 100
 """The number of tasks of other slots that are read, so that the time for a task does not grow with the service."""

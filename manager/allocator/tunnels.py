@@ -8,7 +8,7 @@ from ipaddress import IPv4Network
 from core.errors import InvalidArgument
 from core.model import Node
 from core.model.tunnels import ADDRESSES, KEY_SIZE, Tunnel, TunnelReport
-from manager.store import View
+from manager.state.store import View
 
 MAX_UNREACHABLE = 100
 """The maximum number of unreachable peers that are stored for a node."""

@@ -3,7 +3,7 @@
 from core.errors import PermissionDenied, Removed, Unavailable
 from core.model import Role
 from identity.model import NodeIdentity
-from manager.store import View
+from manager.state.store import View
 from proto import access_pb2
 from proto.access_pb2 import Access
 

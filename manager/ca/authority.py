@@ -9,12 +9,12 @@ from core.errors import NotLeader, Unavailable
 from core.ids import IdSource
 from core.logs import logger
 from core.ports import DATA_PATH_PORT
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from manager.ca.signing import Issued, admit, parse_availability, reissue, renew
-from manager.replicator import Replicator
-from manager.store import Transaction, View
+from manager.state.replicator import Replicator
+from manager.state.store import Transaction, View
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAStub
 from raft import Consensus

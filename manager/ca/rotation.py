@@ -13,7 +13,7 @@ from core.model import Cluster, Node, NodeState, RootCA, RootRotation
 from identity.certificates import pem_signed_by, root_fingerprint
 from identity.root import cross_sign
 from identity.tokens import new_token
-from manager.store import Event, Transaction
+from manager.state.store import Event, Transaction
 
 BATCH = 30
 """The maximum number of nodes that renew their certificates at the same time."""

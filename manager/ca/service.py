@@ -3,16 +3,19 @@
 Their servers need an AccessInterceptor. It checks the callers, and converts exceptions to gRPC statuses.
 """
 
+from collections import OrderedDict
+from urllib.parse import unquote
+
 import grpc
 
-from core.clock import Clock
+from core.clock import SECOND, Clock
 from core.errors import PermissionDenied, ResourceExhausted
 from core.logs import logger
+from core.transport.client_addresses import source_of_address
 from identity.access import AccessInterceptor, Context, peer_identity
 from identity.channels import BOOTSTRAP_SERVER_OPTIONS
 from identity.model import NodeIdentity
 from manager.ca.authority import Authority
-from manager.ca.ratelimit import RateLimit, source_of
 from proto import ca_pb2 as pb
 from proto.access_pb2 import Access
 from proto.ca_pb2_grpc import BootstrapServicer, NodeCAServicer, add_BootstrapServicer_to_server
@@ -22,6 +25,29 @@ log = logger("manager.ca")
 _RATE = 10.0
 _BURST = 100
 _CONCURRENT = 64
+
+
+class RateLimit:
+    """A token bucket for each source: allows `burst` requests at once, and then `rate` requests per second.
+
+    At most `sources` buckets are stored. The least recently used one is dropped first.
+    """
+
+    def __init__(self, rate: float, burst: int, sources: int = 4096) -> None:
+        self._rate = rate
+        self._burst = float(burst)
+        self._sources = sources
+        self._buckets: OrderedDict[str, tuple[float, int]] = OrderedDict()
+
+    def allows(self, source: str, now: int) -> bool:
+        """Count a request from `source` at the time `now` (ns), and return whether it is within the limit."""
+        left, since = self._buckets.pop(source, (self._burst, now))
+        left = min(self._burst, left + max(0, now - since) / SECOND * self._rate)
+        allowed = left >= 1
+        self._buckets[source] = (left - 1 if allowed else left, now)
+        if len(self._buckets) > self._sources:
+            self._buckets.popitem(last=False)
+        return allowed
 
 
 class BootstrapService(BootstrapServicer):
@@ -83,3 +109,8 @@ def bootstrap_server(authority: Authority, clock: Clock) -> grpc.aio.Server:
 def _refuse_all(identity: NodeIdentity, access: Access.ValueType) -> None:
     """Refuse every call that needs a certificate. For methods with the option ANYONE, this function is not called."""
     raise PermissionDenied("this port only admits new nodes")
+
+
+def source_of(peer: str) -> str:
+    """Return the source of a gRPC peer such as `ipv4:192.0.2.1:40000` or `ipv6:%5B2001:db8::1%5D:40000`."""
+    return source_of_address(unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")) or peer

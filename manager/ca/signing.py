@@ -13,7 +13,7 @@ from identity.model import NodeIdentity
 from identity.root import issue, root_digest
 from identity.tokens import parse_token, same_token
 from manager.ca.rotation import signing
-from manager.store import Transaction, View
+from manager.state.store import Transaction, View
 
 MIN_LIFETIME = 3600 * SECOND
 """The minimum lifetime of a node's certificate, in nanoseconds."""

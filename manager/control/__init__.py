@@ -2,8 +2,8 @@
 
 from manager.control.api import ControlApi, Filters, Rotations
 from manager.control.control import Control
+from manager.control.leader_forwarding import RoutedControl
 from manager.control.remote import add_control_to_server
-from manager.control.routed import RoutedControl
 from manager.diagnosis.counts import TaskCounts
 
 __all__ = ["Control", "ControlApi", "Filters", "Rotations", "RoutedControl", "TaskCounts", "add_control_to_server"]

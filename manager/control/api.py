@@ -34,8 +34,8 @@ from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
 from manager.diagnosis import Finding, ServiceStatus
 from manager.diagnosis.counts import TaskCounts
-from manager.store import Kind, View
-from manager.watch import Changes, Selector
+from manager.state.store import Kind, View
+from manager.streams.watch import Changes, Selector
 
 K = TypeVar("K", bound=StoreObject)
 
@@ -342,5 +342,5 @@ class ControlApi(LeaderApi, Protocol):
         ...
 
     def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
-        """Yield the changes after the store's version `after`; by default, only new changes (see manager.watch)."""
+        """Yield the changes after the store's version `after`; by default, only new changes."""
         ...

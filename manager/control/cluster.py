@@ -2,16 +2,16 @@
 
 from dataclasses import replace
 
+from core.docker.image_cache import OFF
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
-from core.image_cache import OFF
 from core.model import Cluster, ClusterSpec
-from core.releases import SAFE, SINCE, SWARM
+from core.settings.releases import SAFE, SINCE, SWARM
 from identity.certificates import root_fingerprint
 from identity.root import check_root, create_root
 from manager.ca.cluster import rotate_tokens, with_unlock_key
 from manager.ca.rotation import begin_rotation, signing
 from manager.control.api import Rotations
-from manager.store import Transaction, View
+from manager.state.store import Transaction, View
 
 
 def read_cluster(view: View) -> Cluster:

@@ -10,9 +10,9 @@ from functools import partial
 from typing import TypeVar
 
 from core.clock import Clock
+from core.docker.images import KEY_BYTES
 from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.ids import ID_LENGTH, base36, new_id
-from core.images import KEY_BYTES
 from core.model import (
     Cluster,
     ClusterSpec,
@@ -45,21 +45,16 @@ from core.model import (
 from core.model.autoscale import AutoscaleStatus
 from core.model.secrets_and_configs import kind_of
 from core.model.traffic import NO_REPORTS, RoutingStatus
-from core.routes import route_fields
-from manager.certificates.secret_checks import check_new_version
+from core.settings.routes import route_fields
 from manager.control import cluster as clusters
-from manager.control import nodes, router, secrets_and_configs, services
+from manager.control import nodes, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
-from manager.control.canaries import promote_service
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
 from manager.control.filters import services_named_by
 from manager.control.kinds import CONTROLLED, select, writes_of
-from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
-from manager.control.port_errors import PortErrors
 from manager.control.references import versions_of
 from manager.control.releases import steps, submission
-from manager.control.routes import check_stack_routes
 from manager.control.validation import (
     validate_cluster_spec,
     validate_data,
@@ -71,20 +66,26 @@ from manager.control.validation.checks import check_size
 from manager.diagnosis import Finding, RouteCheck, ServiceStatus, of_task
 from manager.diagnosis.cluster import completed
 from manager.diagnosis.counts import KnownCounts, TaskCounts
-from manager.diagnosis.encryption_problems import with_encryption_problems
 from manager.diagnosis.known import KnownFindings
-from manager.diagnosis.overlaps import with_overlaps
 from manager.images import catalog
-from manager.replicator import Replicator
+from manager.networks.encryption_problems import with_encryption_problems
+from manager.networks.overlaps import with_overlaps
+from manager.networks.port_errors import PortErrors
+from manager.queries.lookup import find_newest_task, find_node, find_service
+from manager.routing import router_commands
+from manager.routing.canary_checks import promote_service
+from manager.routing.certificates.secret_checks import check_new_version
 from manager.routing.image import lacks_image
 from manager.routing.image_maker import RouterImageMaker
+from manager.routing.route_checks import check_stack_routes
 from manager.routing.settings import router_of, router_service
-from manager.store import STORED, Kind, Store, Transaction, View, lookup
-from manager.store.kinds import without_key
-from manager.store.level import TooNew
-from manager.version_skew import check_kind, too_new_error
-from manager.volumes import commands
-from manager.watch import Changes, Selector, Watches
+from manager.state.replicator import Replicator
+from manager.state.store import STORED, Kind, Store, Transaction, View, lookup
+from manager.state.store.kinds import without_key
+from manager.state.store.level import TooNew
+from manager.state.version_skew import check_kind, too_new_error
+from manager.storage.volumes import commands
+from manager.streams.watch import Changes, Selector, Watches
 from proto import streams_pb2
 from raft import Member
 
@@ -209,7 +210,7 @@ class Control:
         self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
     ) -> Service:
         current = self._store.service(service_id)
-        router.refuse_router(current)
+        router_commands.refuse_router(current)
         validate_service_spec(spec)
         await self._check_first_route(spec, current)
         now = self._clock.now()
@@ -428,7 +429,7 @@ class Control:
         returns_to_default = not spec.image and bool(router_of(self._store).spec.image)
         if self._router_images is not None and (renew_image or returns_to_default):
             await self._router_images.check()
-        await self._replicator.update(lambda tx: router.update_router(tx, version, spec, restart, by))
+        await self._replicator.update(lambda tx: router_commands.update_router(tx, version, spec, restart, by))
         if renew_image and self._router_images is not None:
             await self._router_images.renew()
 

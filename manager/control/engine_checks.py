@@ -2,16 +2,16 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.engine_needs import engine_needs, is_native
 from core.errors import FailedPrecondition
 from core.executors import EXECUTOR_LABEL, NATIVE
 from core.model import MountType, Node, Service, ServiceSpec
+from core.settings.engine_needs import engine_needs, is_native
 from core.words import pluralize
-from manager.store import View
-from manager.tasks import satisfies
-from manager.volumes.binding import users_of
-from manager.volumes.homes import hostname_of
-from manager.volumes.problems import homed_on
+from manager.queries.bindings import users_of
+from manager.queries.nodes import hostname_of
+from manager.queries.tasks import satisfies
+from manager.state.store import View
+from manager.storage.volumes.problems import homed_on
 
 
 def check_engine_needs(view: View, spec: ServiceSpec, current: Service | None) -> None:

@@ -16,7 +16,6 @@ from core.model import (
     Task,
 )
 from manager.control import services
-from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.diagnosis import Code, Finding, Severity, of_service
 from manager.diagnosis.placement import blocking_task, is_on_down_node, is_waiting, summary
@@ -30,11 +29,12 @@ from manager.diagnosis.remedies import (
     unserved_ports,
 )
 from manager.orchestrator.ordered import ORDERED
-from manager.paths import advice
+from manager.queries.tasks import example_task, host_of, is_dead, is_live
 from manager.scheduler.verdicts import verdicts
-from manager.store import Transaction
-from manager.tasks import example_task, host_of, is_dead, is_live
-from manager.volumes import problems
+from manager.state.controller_runner import ControllerRunner
+from manager.state.store import Transaction
+from manager.storage.paths import advice
+from manager.storage.volumes import problems
 
 
 @dataclass(frozen=True, slots=True)

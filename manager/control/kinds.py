@@ -26,17 +26,17 @@ from core.model import (
     Task,
     Volume,
 )
-from manager.certificates import commands as certificates
 from manager.control import filters, networks, objects, secrets_and_configs
 from manager.control.api import Filters
 from manager.control.cluster import without_keys
 from manager.control.filters import Selection
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.control.validation.checks import check_size
-from manager.paths import commands as paths
-from manager.store import STORED, Transaction, View
-from manager.store.kinds import without_key, without_private_keys, without_router_keys
-from manager.volumes import commands
+from manager.routing.certificates import commands as certificates
+from manager.state.store import STORED, Transaction, View
+from manager.state.store.kinds import without_key, without_private_keys, without_router_keys
+from manager.storage.paths import commands as paths
+from manager.storage.volumes import commands
 
 T = TypeVar("T", bound=StoreObject)
 

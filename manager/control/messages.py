@@ -17,7 +17,7 @@ from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Config, ConfigSpec, Secret, SecretOrConfigSpec, SecretSpec, StoreObject
 from core.model.secrets_and_configs import SecretOrConfigKey, kind_of, noun_of
 from manager.control.api import Filters
-from manager.store import KINDS, STORED, Kind
+from manager.state.store import KINDS, STORED, Kind
 from proto import control_pb2 as pb
 from proto import store_pb2
 

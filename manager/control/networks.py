@@ -7,14 +7,14 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec, tunnels
 from core.model.network import is_encrypted
-from core.routes import valid_routes
+from core.settings.routes import valid_routes
 from manager.control import objects
-from manager.diagnosis.overlaps import overlapping
-from manager.encryption import can_encrypt, encryption_problem, with_default_encryption
+from manager.networks.overlaps import overlapping
 from manager.orchestrator.update_status import is_under_way
-from manager.store import Transaction, View, lookup
-from manager.store.level import level_of
-from manager.volumes.homes import hostname_of
+from manager.queries.encryption import can_encrypt, encryption_problem, with_default_encryption
+from manager.queries.nodes import hostname_of
+from manager.state.store import Transaction, View, lookup
+from manager.state.store.level import level_of
 
 
 def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:

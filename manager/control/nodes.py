@@ -3,16 +3,16 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from core.docker.images import engine_name, reference_of
 from core.errors import FailedPrecondition, NotFound, OutOfSequence
-from core.images import engine_name, reference_of
 from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, Role, TaskState, TaskStatus
 from core.words import shortened
 from manager.ca.cluster import with_removed_node
-from manager.control.lookup import find_node
 from manager.images.usage import last_copies_on
-from manager.paths.advice import folders_on
-from manager.store import Transaction, View
-from manager.volumes.problems import homed_on
+from manager.queries.lookup import find_node
+from manager.state.store import Transaction, View
+from manager.storage.paths.advice import folders_on
+from manager.storage.volumes.problems import homed_on
 from raft import Member
 
 _LONGEST_LIST = 300

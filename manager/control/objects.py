@@ -5,8 +5,8 @@ from typing import Any, TypeVar
 
 from core.errors import AlreadyExists, InvalidArgument
 from core.model import StoreObject
-from manager.store import STORED, Transaction, View, lookup
-from manager.store.kinds import kind_of
+from manager.state.store import STORED, Transaction, View, lookup
+from manager.state.store.kinds import kind_of
 
 T = TypeVar("T", bound=StoreObject)
 

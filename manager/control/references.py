@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from core.errors import InvalidArgument
 from core.model import Config, Secret, SecretOrConfig, SecretOrConfigKey, SecretOrConfigKind, Service, ServiceSpec
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
-from manager.store import View
+from manager.state.store import View
 
 
 def versions_of(view: View, item: SecretOrConfig) -> list[SecretOrConfig]:

@@ -13,12 +13,12 @@ from core.codec import decode, encode
 from core.errors import MAY_BE_MADE, FailedPrecondition, PyswarmError, Unavailable, UnknownOutcome, Untrusted
 from core.levels import LEVEL
 from core.model import LogLine, LogOptions
-from core.rpc import error_of, was_answered
+from core.transport.rpc import error_of, was_answered
 from identity.access import Context
 from manager.control.api import LeaderApi
 from manager.control.calls import LEADER_CALLS, LeaderCalls
 from manager.control.forwarding import Call, LeaderCall, NotConnected, P, Retry, T
-from manager.version_skew import check_known
+from manager.state.version_skew import check_known
 from proto import control_pb2 as pb
 from proto import dispatcher_pb2
 from proto.control_pb2_grpc import ControlStub

@@ -21,14 +21,14 @@ from core.model import (
 )
 from core.model.secrets_and_configs import R, key_of, kind_of, noun_of, referring_to, with_data, with_labels
 from core.words import pluralize
-from manager.certificates.secret_checks import uses_of
 from manager.control import objects
 from manager.control.references import refers, users_of, versions_of
 from manager.control.services import with_spec
 from manager.control.superseding import note_change
-from manager.orchestrator.canary_status import store_update
 from manager.orchestrator.update_status import is_under_way
-from manager.store import Transaction, View, lookup
+from manager.routing.canary_status import store_update
+from manager.routing.certificates.secret_checks import uses_of
+from manager.state.store import Transaction, View, lookup
 
 _MAX_CHANGE = 512 << 10
 """The maximum size of one transaction's changes in bytes. An entry of the Raft log can have 1 MiB."""

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.autoscale import with_kept_replicas
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
 from core.host_addresses import PortHolders, with_address
 from core.model import (
@@ -20,28 +19,29 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
-from core.routes import is_router
-from manager.control.autoscaling import check_autoscale
-from manager.control.canaries import check_canary
+from core.settings.autoscale import with_kept_replicas
+from core.settings.routes import is_router
 from manager.control.engine_checks import check_engine_needs
-from manager.control.fixed_addresses import check_fixed_addresses
-from manager.control.jobs import check_cron, created_job, updated_job
-from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
-from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
-from manager.control.router import refuse_router, refuse_router_name
-from manager.control.routes import SpecChange, check_routes, with_route_ports
-from manager.control.sidecars import check_group, check_sidecar
 from manager.control.superseding import note_change
-from manager.orchestrator.canary_status import stop_canaries, store_update
+from manager.networks.fixed_addresses import check_fixed_addresses
+from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of
-from manager.paths.commands import check_limit
+from manager.queries.lookup import find_service
+from manager.queries.sidecars import changes_group, is_sidecar
+from manager.queries.tasks import want
+from manager.routing.canary_checks import check_canary
+from manager.routing.canary_status import stop_canaries, store_update
 from manager.routing.ports import own_ports, ports_of
-from manager.sidecars import changes_group, is_sidecar
-from manager.store import Transaction, View
-from manager.tasks import want
+from manager.routing.route_checks import SpecChange, check_routes, with_route_ports
+from manager.routing.router_commands import refuse_router, refuse_router_name
+from manager.state.store import Transaction, View
+from manager.storage.paths.commands import check_limit
+from manager.workloads.autoscaler.checks import check_autoscale
+from manager.workloads.job_checks import check_cron, created_job, updated_job
+from manager.workloads.sidecar_checks import check_group, check_sidecar
 
 
 def create_service(

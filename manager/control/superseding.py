@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from core.labels import STACK
 from core.model import Release, ReleaseCause, Service, ServiceSpec
-from core.releases import Cause, State
+from core.settings.labels import STACK
+from core.settings.releases import Cause, State
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.releases import active_release, changed_services, has_same_settings
-from manager.store import Transaction
+from manager.queries.releases import active_release, changed_services, has_same_settings
+from manager.state.store import Transaction
 
 
 def supersede(tx: Transaction, release: Release, cause: ReleaseCause) -> None:

@@ -3,11 +3,11 @@
 Both are computed from a view of the store, and never stored.
 """
 
-from manager.diagnosis.finding import Code, Finding, Severity, in_order
-from manager.diagnosis.routes import RouteCheck
+from manager.diagnosis.route_check import RouteCheck
 from manager.diagnosis.service import of_service
 from manager.diagnosis.status import Phase, ServiceStatus, status_of
 from manager.diagnosis.tasks import of_task
+from manager.queries.finding import Code, Finding, Severity, in_order
 
 __all__ = [
     "Code",

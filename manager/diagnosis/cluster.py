@@ -5,15 +5,15 @@ from dataclasses import replace
 
 from core.model import Node, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
-from manager.diagnosis.autoscaling import of_autoscaler
-from manager.diagnosis.finding import Code, Finding, Severity, Subject, SubjectKind, about, subject_of
-from manager.diagnosis.images import of_images
 from manager.diagnosis.nodes import of_nodes, subject_of_node
-from manager.diagnosis.paths import of_paths
 from manager.diagnosis.releases import of_releases
-from manager.diagnosis.routes import RouteCheck
-from manager.diagnosis.volumes import of_volumes
-from manager.store import View
+from manager.diagnosis.route_check import RouteCheck
+from manager.images.findings import of_images
+from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, subject_of
+from manager.state.store import View
+from manager.storage.paths.advice import of_paths
+from manager.storage.volumes.findings import of_volumes
+from manager.workloads.autoscaler.findings import of_autoscaler
 
 _CLUSTER = Subject(SubjectKind.CLUSTER)
 _ORDER = {kind: number for number, kind in enumerate(SubjectKind)}

@@ -4,11 +4,11 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from core.images import is_cluster_image
+from core.docker.images import is_cluster_image
 from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
-from core.ready import accepts_clients, plain_address
+from core.settings.ready import accepts_clients, plain_address
 from core.words import pluralize, shortened
-from manager.diagnosis.finding import START_TIME, Code, Finding, Severity
+from manager.queries.finding import START_TIME, Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 
 MAX_LINES = 5

@@ -3,9 +3,9 @@
 from typing import NamedTuple
 
 from core.model import Node, Service, ServiceMode, Task, TaskState
-from manager.sidecars import is_sidecar, main_of
-from manager.store import Commit, Event, EventKind, Store, View
-from manager.tasks import is_running, is_wanted, iteration_of, replicas_of
+from manager.queries.sidecars import is_sidecar, main_of
+from manager.queries.tasks import is_running, is_wanted, iteration_of, replicas_of
+from manager.state.store import Commit, Event, EventKind, Store, View
 
 
 class TaskCounts(NamedTuple):

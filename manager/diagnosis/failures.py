@@ -7,12 +7,10 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.model import Service, Task, TaskState
 from core.words import pluralize
-from manager.diagnosis.finding import Code, Finding, Severity, whole_seconds
 from manager.diagnosis.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
 from manager.orchestrator.restart import is_filled
-from manager.scheduler.failures import FAILURE_WINDOW
-from manager.store import View
-from manager.tasks import (
+from manager.queries.finding import Code, Finding, Severity, whole_seconds
+from manager.queries.tasks import (
     ended_by_itself,
     host_of,
     in_order,
@@ -24,6 +22,8 @@ from manager.tasks import (
     may_have,
     run_time,
 )
+from manager.scheduler.failures import FAILURE_WINDOW
+from manager.state.store import View
 
 _EARLY = 30 * SECOND
 """A single failure casts doubt on the next task only if the failed task ran for less than this time."""

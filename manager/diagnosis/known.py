@@ -3,10 +3,10 @@
 from core.clock import SECOND
 from core.model import Service, Task
 from manager.diagnosis.cluster import of_objects
-from manager.diagnosis.finding import Finding, Severity
 from manager.diagnosis.status import ServiceStatus, status_of
-from manager.sidecars import is_sidecar
-from manager.store import Commit, Store
+from manager.queries.finding import Finding, Severity
+from manager.queries.sidecars import is_sidecar
+from manager.state.store import Commit, Store
 
 _SHORT, _LONG = SECOND, 10 * SECOND
 """Findings also depend on the time and on the tasks of other services, so entries expire (ns). Only the status of a

@@ -6,21 +6,21 @@ from dataclasses import replace
 from core.model import Network, Node, NodeDescription, NodeState, Service, Task
 from core.model.network import is_encrypted
 from core.model.status import NodeReport, ReportCode
-from core.routes import is_router, valid_routes
+from core.settings.routes import is_router, valid_routes
 from core.words import pluralize
-from manager import path_access
-from manager.diagnosis.encryption_problems import failed_handshakes, with_encryption_problems
-from manager.diagnosis.finding import Code, Finding, Severity, Subject, SubjectKind, about
-from manager.diagnosis.overlaps import with_overlaps
 from manager.diagnosis.remedies import network_errors, unserved_ports
-from manager.encryption import uses_encrypted_network
-from manager.ingress_network import ingress_bindings
-from manager.paths.advice import folders_on
-from manager.store import View
-from manager.tasks import is_live
-from manager.volumes.binding import policy_of, users_of
-from manager.volumes.homes import hostname_of
-from manager.volumes.problems import homed_on
+from manager.networks.encryption_problems import failed_handshakes, with_encryption_problems
+from manager.networks.overlaps import with_overlaps
+from manager.queries import paths
+from manager.queries.bindings import policy_of, users_of
+from manager.queries.encryption import uses_encrypted_network
+from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about
+from manager.queries.ingress_network import ingress_bindings
+from manager.queries.nodes import hostname_of
+from manager.queries.tasks import is_live
+from manager.state.store import View
+from manager.storage.paths.advice import folders_on
+from manager.storage.volumes.problems import homed_on
 
 _MOVE_ROUTER = "pyswarm router update --http-port PORT --https-port PORT"
 _JOURNAL = "see `journalctl -u pyswarm` there"
@@ -67,7 +67,7 @@ def _of_node(view: View, node: Node) -> Iterator[Finding]:
 def _not_ready(view: View, node: Node) -> Finding:
     volumes = (volume for volume in homed_on(view, node.id) if users_of(view, volume.spec.name))
     has_volumes = any(policy_of(view, volume.labels).waits for volume in volumes)
-    has_folders = any(path_access.users_of(view, name) for name in folders_on(view, node.id))
+    has_folders = any(paths.users_of(view, name) for name in folders_on(view, node.id))
     data = " and ".join(["volumes"] * has_volumes + ["folders"] * has_folders)
     effect = "its tasks run on other nodes if there is room" + (
         f", except those that stay with its {data}" * bool(data)

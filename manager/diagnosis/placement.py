@@ -5,16 +5,16 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.words import pluralize, shortened
-from manager.diagnosis.finding import Code, Finding, Severity, severity_of_wait
 from manager.orchestrator.ordered import ORDERED, waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
-from manager.path_access import is_only_place
-from manager.paths.advice import access_of
+from manager.queries.finding import Code, Finding, Severity, severity_of_wait
+from manager.queries.nodes import hostname_of
+from manager.queries.paths import is_only_place
+from manager.queries.tasks import example_task, host_of, is_live, may_have, neighbours, satisfies
 from manager.scheduler.verdicts import could_replace
-from manager.store import View
-from manager.tasks import example_task, host_of, is_live, may_have, neighbours, satisfies
-from manager.volumes.homes import hostname_of
-from manager.volumes.placement import WAITS
+from manager.state.store import View
+from manager.storage.paths.advice import access_of
+from manager.storage.volumes.placement import WAITS
 
 _LONGEST_LIST = 200
 """The maximum length of a list of nodes, in bytes."""

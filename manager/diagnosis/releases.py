@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 
 from core.model import Release
-from core.releases import ACTIVE, Cause, State
-from manager.diagnosis.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
-from manager.releases import changed_services, releases_of, services_of
-from manager.store import View
+from core.settings.releases import ACTIVE, Cause, State
+from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
+from manager.queries.releases import changed_services, releases_of, services_of
+from manager.state.store import View
 
 
 def of_releases(view: View, now: int) -> Iterator[Finding]:

@@ -1,11 +1,9 @@
 """Describes a service's problems for the user, with remedies."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from core.clock import SECOND
-from core.images import is_cluster_image
-from core.labels import STACK
+from core.docker.images import is_cluster_image
 from core.model import (
     Node,
     NodeDescription,
@@ -18,23 +16,16 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.settings.labels import STACK
 from core.units import format_duration
 from core.words import pluralize
-from manager.ingress_network import ingress_bindings
+from manager.queries.finding import Remedy
+from manager.queries.ingress_network import ingress_bindings
+from manager.queries.tasks import is_dirty, was_evicted
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
-from manager.store import View
-from manager.tasks import is_dirty, was_evicted
-from manager.version_skew import unsupported_ports
-
-
-class Remedy(NamedTuple):
-    words: str
-    command: str = ""
-
-    def __str__(self) -> str:
-        return ": ".join(filter(None, self))
-
+from manager.state.store import View
+from manager.state.version_skew import unsupported_ports
 
 _FAILURES = {
     TaskState.COMPLETE: "ended with exit code 0",

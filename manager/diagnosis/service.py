@@ -3,25 +3,26 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from core.labels import NO_NODE, STOPPED
 from core.model import Service, ServiceMode, Task, UpdateState
-from core.routes import ROUTER_NAME, is_router
+from core.settings.labels import NO_NODE, STOPPED
+from core.settings.routes import ROUTER_NAME, is_router
 from core.words import pluralize
-from manager.diagnosis import ambiguous_names, sidecars, volumes
-from manager.diagnosis.cron import of_cron_job
+from manager.diagnosis import sidecars
 from manager.diagnosis.failures import failures, not_restarted
-from manager.diagnosis.finding import ROLLBACK_WARNING, Code, Finding, Severity, about, subject_of, whole_seconds
-from manager.diagnosis.images import missing_copies
 from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unplaced
-from manager.diagnosis.remedies import Remedy
 from manager.diagnosis.tasks import assigned
-from manager.orchestrator.canary import awaited
+from manager.images.findings import missing_copies
+from manager.networks import ambiguous_names
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
-from manager.sidecars import is_sidecar
-from manager.store import View
-from manager.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
+from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Severity, about, subject_of, whole_seconds
+from manager.queries.sidecars import is_sidecar
+from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
+from manager.routing.canary import awaited
+from manager.state.store import View
+from manager.storage.volumes import findings
+from manager.workloads.cron_findings import of_cron_job
 
 _ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK)
 """The usual remedies for these kinds change the service, which users cannot do with the router."""
@@ -48,8 +49,8 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *assigned(view, [task for task in live if not is_dirty(view, task, service_for(service, task))], now),
         *on_nodes(view, service, live),
         *(Finding(Code.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
-        *volumes.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
-        *volumes.transfers(view, service),
+        *findings.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
+        *findings.transfers(view, service),
     ]
     if not is_sidecar(service):
         found += _replicas(view, service, live, found)

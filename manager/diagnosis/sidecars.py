@@ -4,17 +4,16 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.model import Service, Task, TaskState
-from core.sidecars import NETWORK, valid_sidecar
+from core.settings.sidecars import NETWORK, valid_sidecar
 from core.words import pluralize
 from manager.diagnosis.failures import failures
-from manager.diagnosis.finding import Code, Finding, Severity
 from manager.diagnosis.placement import is_waiting, unplaced
-from manager.diagnosis.remedies import Remedy
 from manager.diagnosis.tasks import assigned
 from manager.orchestrator.update_status import is_forward
-from manager.sidecars import main_of, main_task_of, shares_of, sidecars_of, tasks_beside
-from manager.store import View
-from manager.tasks import is_live, is_wanted, newest
+from manager.queries.finding import Code, Finding, Remedy, Severity
+from manager.queries.sidecars import main_of, main_task_of, shares_of, sidecars_of, tasks_beside
+from manager.queries.tasks import is_live, is_wanted, newest
+from manager.state.store import View
 
 
 def in_run_of_main(view: View, service: Service) -> Service:

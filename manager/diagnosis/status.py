@@ -9,16 +9,15 @@ from core.clock import SECOND
 from core.limits import MAX_FAILURES
 from core.model import Service, ServiceMode, Task, TaskState, UpdateState
 from manager.diagnosis.counts import TaskCounts, count_tasks
-from manager.diagnosis.finding import Finding
 from manager.diagnosis.remedies import has_failed
 from manager.diagnosis.service import of_service
 from manager.diagnosis.sidecars import in_run_of_main
-from manager.orchestrator.canary import awaited
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.update_status import failure_message, state_of
-from manager.sidecars import main_of
-from manager.store import View
-from manager.tasks import (
+from manager.queries.finding import Finding
+from manager.queries.nodes import must_leave
+from manager.queries.sidecars import main_of
+from manager.queries.tasks import (
     ended_by_itself,
     in_order,
     is_dead,
@@ -27,10 +26,11 @@ from manager.tasks import (
     is_wanted,
     iteration_of,
     may_have,
-    must_leave,
     newest,
     replicas_of,
 )
+from manager.routing.canary import awaited
+from manager.state.store import View
 
 _EXITED_WITH_0 = "the command exited with 0; to run it as a job, use --mode replicated-job"
 _SHORTEST_REJECTION = 30 * SECOND

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 
-from core import ready
 from core.clock import SECOND
 from core.model import Readiness, ReadyState, Task, TaskState
+from core.settings import ready
 from core.words import pluralize
-from manager.diagnosis import volumes
-from manager.diagnosis.finding import (
+from manager.diagnosis.placement import is_on_down_node, is_waiting, main_reason
+from manager.diagnosis.remedies import has_failed, reason_of, remedy
+from manager.queries.finding import (
     Code,
     Finding,
     Severity,
@@ -17,10 +18,9 @@ from manager.diagnosis.finding import (
     severity_of_wait,
     whole_seconds,
 )
-from manager.diagnosis.placement import is_on_down_node, is_waiting, main_reason
-from manager.diagnosis.remedies import has_failed, reason_of, remedy
-from manager.store import View
-from manager.tasks import host_of, is_live
+from manager.queries.tasks import host_of, is_live
+from manager.state.store import View
+from manager.storage.volumes import findings
 
 _LASTING = 60 * SECOND
 """After this time (ns), a wrong address or the status 500 is not taken for a part of the program's start."""
@@ -42,7 +42,7 @@ def of_task(view: View, task: Task, now: int) -> list[Finding]:
         found = [Finding(Code.FAILURES, Severity.ERROR, reason_of(task), words, task, command=command)]
     elif is_live(task) and service is not None:
         shown = main_reason(filter(is_waiting, [task]))
-        found = [*assigned(view, [task], now), *volumes.of_tasks(view, service, [task], now, shown)]
+        found = [*assigned(view, [task], now), *findings.of_tasks(view, service, [task], now, shown)]
     elif readiness := _lack_of(task):
         message = f"{label_of(view, task)} was stopped before it was ready: {ready.reason(readiness)}"
         found = [Finding(Code.NOT_READY, Severity.WARNING, message, _TO_BECOME_READY[readiness.state], task)]

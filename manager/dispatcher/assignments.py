@@ -6,7 +6,7 @@ from functools import lru_cache
 from core.codec import encode, pack_tasks
 from core.model import Secret, SecretOrConfig, SecretOrConfigKey, Task, TaskState
 from core.model.secrets_and_configs import key_of, references_of, with_labels
-from manager.store import View
+from manager.state.store import View
 from proto import dispatcher_pb2 as pb
 
 PART = 4 << 20

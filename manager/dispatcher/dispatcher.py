@@ -1,7 +1,7 @@
 """Accepts agents' sessions while this manager leads, and redirects agents to the leader otherwise."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -12,18 +12,21 @@ from core.ids import IdSource
 from core.logs import logger
 from core.model import NodeDescription, Role
 from identity.model import NodeIdentity
-from manager.dispatcher.image_downloads import Downloader
 from manager.dispatcher.leader_term import LeaderTerm, OnTraffic
 from manager.dispatcher.liveness import CatchUp
 from manager.dispatcher.nodes import is_registered
 from manager.dispatcher.session import AgentSession
-from manager.dispatcher.standbys import Standbys
-from manager.replicator import Replicator
-from manager.store import Store
+from manager.dispatcher.wake_queue import WakeQueue
+from manager.images.downloads import Downloader
+from manager.state.replicator import Replicator
+from manager.state.store import Store
 from proto.streams_pb2 import StreamInvitation
 from raft import Leadership, Member
 
 log = logger("manager.dispatcher")
+RELEASE_BATCH = 50
+"""A new leader answers at least this many standby sessions at a time. With smaller batches, the pauses between them
+would leave the leader idle."""
 
 
 class Dispatcher:
@@ -155,3 +158,40 @@ class Dispatcher:
 
     def _not_leader(self) -> NotLeader:
         return NotLeader(self._leadership().leader_addr)
+
+
+class Standbys:
+    """Each node has at most one standby session on this manager."""
+
+    def __init__(self) -> None:
+        self._turns: dict[str, asyncio.Event] = {}
+        self._queue = WakeQueue(RELEASE_BATCH)
+
+    async def wait(self, node_id: str, asked: "asyncio.Future[Any]") -> None:
+        """Wait until `release` ends this wait.
+
+        Before `release` is called, the wait also ends when `asked` is done or the node opens another standby session.
+        """
+        turn = asyncio.Event()
+
+        def respond(_: object) -> None:
+            if self._turns.get(node_id) is turn:
+                turn.set()
+
+        if node_id in self._turns:
+            self._turns[node_id].set()
+        self._turns[node_id] = turn
+        asked.add_done_callback(respond)
+        try:
+            await turn.wait()
+        finally:
+            asked.remove_done_callback(respond)
+            if self._turns.get(node_id) is turn:
+                del self._turns[node_id]
+
+    def release(self) -> Collection[str]:
+        """End all waits, a batch at a time. Return the ids of their nodes."""
+        turns, self._turns = self._turns, {}
+        for turn in turns.values():
+            self._queue.wake(turn)
+        return set(turns)

@@ -8,7 +8,7 @@ from core.model import ClusterSpec, Meta, Node, NodeStatus
 from core.timing import ClusterTiming, timing
 from identity.certificates import root_fingerprint
 from manager.ca.rotation import signing
-from manager.store import View
+from manager.state.store import View
 from proto import dispatcher_pb2 as pb
 from raft import Member
 

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
-from core import images
 from core.clock import SECOND, Clock
 from core.codec import decode, encode
+from core.docker import images
 from core.errors import InvalidArgument, PyswarmError, Removed, Unavailable
 from core.ids import IdSource
 from core.levels import LEVEL
@@ -26,34 +26,34 @@ from core.model import (
     VolumeOrders,
 )
 from core.model.routing import RouteError, RouterAck, RouterTraffic
-from core.volumes import HOMES, SINCE
+from core.settings.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
 from manager.allocator import tunnels
 from manager.dispatcher import nodes
 from manager.dispatcher.hold import AssignmentHold
-from manager.dispatcher.image_downloads import Downloader, ImageDownloads
-from manager.dispatcher.images import ImageChanges
 from manager.dispatcher.info import cluster_info, cluster_timing, session_info
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.reports import read_report
 from manager.dispatcher.session import AgentSession
-from manager.dispatcher.volumes import concerned_nodes, read_volumes, with_volumes
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, NodeWriter, ReportWriter, WriteQueue
-from manager.distribution.acks import GRACE, AckTimer
-from manager.distribution.ingress_broadcast import IngressBroadcast
-from manager.distribution.ingress_state import IngressTable
-from manager.distribution.network_sync import NetworkSync
-from manager.distribution.router_sync import RouterSync
 from manager.images.cache import is_cache_on, switches_cache
+from manager.images.downloads import Downloader, ImageDownloads
+from manager.images.node_orders import ImageChanges
 from manager.images.orders import record_status
-from manager.replicator import Replicator
-from manager.store import Commit, Event, EventKind, Store
-from manager.store.level import level_of
-from manager.version_skew import unsupported_ports
-from manager.volumes.homes import has_feature
-from manager.volumes.orders import orders_for
+from manager.networks.acks import GRACE, AckTimer
+from manager.networks.ingress_state import IngressTable
+from manager.networks.network_feed import NetworkSync
+from manager.networks.port_feed import IngressBroadcast
+from manager.queries.nodes import has_feature
+from manager.routing.feed import RouterSync
+from manager.state.replicator import Replicator
+from manager.state.store import Commit, Event, EventKind, Store
+from manager.state.store.level import level_of
+from manager.state.version_skew import unsupported_ports
+from manager.storage.feed import concerned_nodes, read_volumes, with_volumes
+from manager.storage.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 from raft import Member

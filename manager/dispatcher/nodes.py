@@ -13,7 +13,7 @@ from core.errors import InvalidArgument, NotFound
 from core.model import NetworkError, Node, NodeDescription, NodeState, NodeStatus, PortError
 from core.model.routing import RouteError
 from core.text import has_control_characters
-from manager.store import Transaction
+from manager.state.store import Transaction
 from proto import dispatcher_pb2 as pb
 
 MAX_DESCRIPTION = 64 << 10

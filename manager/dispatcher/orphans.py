@@ -5,9 +5,9 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import AttachedContainer, Node, NodeState, Task, TaskState
-from manager.store import Event, EventKind, Transaction
-from manager.volumes.binding import must_be_replaced
-from manager.worklist import Timers
+from manager.queries.bindings import must_be_replaced
+from manager.state.store import Event, EventKind, Transaction
+from manager.state.worklist import Timers
 
 LIMIT = 24 * 3600 * SECOND
 """How long (ns) a node must be down before its tasks are marked."""
@@ -16,7 +16,7 @@ MAX_WRITES = 200
 
 
 class Orphans:
-    """Implements `manager.orchestrator.Controller`.
+    """Implements `manager.state.controller_runner.Controller`.
 
     A task that waits for the node because of its volume is not marked. After a change of leader,
     `LIMIT` is counted from the last change of the node object.

@@ -8,8 +8,8 @@ from functools import lru_cache
 from core.codec import decode
 from core.errors import InvalidArgument, PermissionDenied
 from core.model import Task, TaskState, TaskStatus
-from core.ready import MAX_OPEN_PORTS
-from manager.store import Transaction, View
+from core.settings.ready import MAX_OPEN_PORTS
+from manager.state.store import Transaction, View
 from proto import dispatcher_pb2 as pb
 
 MAX_TEXT = 1_000

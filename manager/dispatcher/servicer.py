@@ -5,15 +5,15 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable
 
 from core import host_addresses
-from core.batching import unbatch
 from core.errors import DeadlineExceeded, Internal, InvalidArgument, PyswarmError
 from core.logs import logger
+from core.transport.batching import unbatch
 from identity.access import Context, peer_identity
 from manager.dispatcher.dispatcher import Dispatcher
 from manager.dispatcher.leader_term import LeaderTerm
 from manager.dispatcher.nodes import read_register
 from manager.dispatcher.session import AgentSession
-from manager.logbroker import LogBroker
+from manager.streams.logbroker import LogBroker
 from proto import dispatcher_pb2 as pb
 from proto import dispatcher_pb2_grpc
 

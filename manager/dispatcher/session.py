@@ -5,17 +5,17 @@ from collections.abc import AsyncIterator, Iterator
 from hashlib import sha256
 from typing import Protocol
 
-from core.batching import batch
 from core.codec import encode
 from core.errors import PyswarmError
 from core.model import ImageOrders, Role, VolumeOrders
+from core.transport.batching import batch
 from manager.dispatcher.assignments import NodeAssignments
-from manager.dispatcher.images import NodeImageOrders
 from manager.dispatcher.inbox import StatusInbox
 from manager.dispatcher.wake_queue import WakeQueue
-from manager.distribution.ingress_state import NodePorts
-from manager.distribution.network_state import NodeNetworks
-from manager.distribution.router_state import NodeRouter
+from manager.images.node_orders import NodeImageOrders
+from manager.networks.ingress_state import NodePorts
+from manager.networks.network_state import NodeNetworks
+from manager.routing.router_state import NodeRouter
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 

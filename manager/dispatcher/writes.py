@@ -13,8 +13,8 @@ from core.model import Node, TaskStatus
 from manager.dispatcher import nodes
 from manager.dispatcher.reports import record_statuses, size_of
 from manager.dispatcher.session import AgentSession
-from manager.replicator import Replicator
-from manager.store import Store, Transaction, View
+from manager.state.replicator import Replicator
+from manager.state.store import Store, Transaction, View
 
 MAX_SIZE = 96 << 10
 """The maximum estimated size of several changes that are written together, in bytes."""

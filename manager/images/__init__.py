@@ -1,1 +1,1 @@
-"""The managers' decisions about the cluster's images: names, holders, orders and the clean-up. All modules are pure."""
+"""The cluster's images: names, holders, orders, downloads and the clean-up."""

@@ -3,10 +3,10 @@
 import hmac
 from dataclasses import replace
 
-from core.image_cache import ACCESS, ON, ORIGIN, PUBLIC, cache_name, origin_of
+from core.docker.image_cache import ACCESS, ON, ORIGIN, PUBLIC, cache_name, origin_of
 from core.model import Cluster, Image, Node, TaskSpec
 from manager.scheduler.requirements import normal_platform
-from manager.store import Event, Transaction, View
+from manager.state.store import Event, Transaction, View
 
 MAX_CREDENTIALS = 100
 """The number of different credentials that an image remembers. The registry checks the others again."""

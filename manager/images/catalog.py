@@ -3,9 +3,8 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from core.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from core.image_cache import ORIGIN
-from core.images import (
+from core.docker.image_cache import ORIGIN
+from core.docker.images import (
     CLUSTER_REGISTRY,
     DEFAULT_TAG,
     check_name,
@@ -16,11 +15,12 @@ from core.images import (
     reference_of,
     split_reference,
 )
+from core.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from core.model import Image, ImageHolder, ImageSpec, ServiceSpec
 from core.words import shortened
 from manager.images.holders import copies_of
 from manager.images.usage import unused_images, users_by_image
-from manager.store import Transaction, View
+from manager.state.store import Transaction, View
 
 MAX_IMAGES = 5_000
 MAX_LISTED_BLOBS = 100_000

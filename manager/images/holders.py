@@ -5,11 +5,11 @@ from heapq import nsmallest
 from itertools import islice
 
 from core.clock import SECOND
-from core.image_cache import is_replaceable
-from core.images import SINCE
+from core.docker.image_cache import is_replaceable
+from core.docker.images import SINCE
 from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
 from manager.images.cache import is_private
-from manager.store import View
+from manager.state.store import View
 
 COPIES = 3
 FIRST_COPIES = 2

@@ -5,13 +5,13 @@ from dataclasses import replace
 from heapq import heappop, heappush
 
 from core.clock import MILLISECOND, SECOND
-from core.images import KEPT_BUILDS, MIN_AGE
+from core.docker.images import KEPT_BUILDS, MIN_AGE
 from core.model import Image, Node
 from manager.images.catalog import prune_images
 from manager.images.holders import is_candidate, is_up, lacking_holders, late_times, next_holders
 from manager.images.usage import last_upload
-from manager.store import Event, EventKind, Transaction
-from manager.worklist import Worklist
+from manager.state.store import Event, EventKind, Transaction
+from manager.state.worklist import Worklist
 
 CLEAN_UP_DELAY = 600 * SECOND
 """How long (ns) after a change of the store the next clean-up runs."""
@@ -22,7 +22,7 @@ _LEAST_COST = 50
 
 
 class ImageKeeper:
-    """Implements `manager.orchestrator.Controller`."""
+    """Implements `manager.state.controller_runner.Controller`."""
 
     def __init__(self) -> None:
         self._images: Worklist[str] = Worklist()

@@ -4,9 +4,9 @@ import json
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
-from core import oci
+from core.docker import oci
+from core.docker.images import MAX_BLOB, MAX_BLOBS, is_digest
 from core.errors import InvalidArgument, ResourceExhausted
-from core.images import MAX_BLOB, MAX_BLOBS, is_digest
 from core.model import Blob, ImageSpec, Platform
 from core.units import format_size
 

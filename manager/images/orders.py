@@ -3,10 +3,10 @@
 import zlib
 from dataclasses import replace
 
-from core.images import reference_of, ticket_for
+from core.docker.images import reference_of, ticket_for
 from core.model import Image, ImageHolder, ImageOrder, ImageSource, ImageStatus
 from manager.images.holders import has_last_copy, is_up
-from manager.store import Transaction, View
+from manager.state.store import Transaction, View
 
 
 def order_for(view: View, image: Image, node_id: str) -> ImageOrder:

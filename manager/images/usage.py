@@ -5,8 +5,8 @@ import zlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from core.image_cache import ORIGIN
-from core.images import (
+from core.docker.image_cache import ORIGIN
+from core.docker.images import (
     CLUSTER_REGISTRY,
     KEPT_BUILDS,
     MIN_AGE,
@@ -16,13 +16,13 @@ from core.images import (
     reference_of,
     without_tag,
 )
-from core.labels import STACK, STACK_RECORD
 from core.model import Image, Router, TaskSpec
+from core.settings.labels import STACK, STACK_RECORD
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy
-from manager.releases import pins
-from manager.store import View
-from manager.tasks import is_dead
+from manager.queries.releases import pins
+from manager.queries.tasks import is_dead
+from manager.state.store import View
 
 _REFERENCE = re.compile(re.escape(CLUSTER_REGISTRY).encode() + rb"/[\w./:-]{1,1024}@sha256:[0-9a-f]{64}", re.IGNORECASE)
 _MAX_RECORD = 64 << 20

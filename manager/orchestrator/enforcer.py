@@ -5,27 +5,27 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.model import Node, Resources, Task, TaskState
-from manager.encryption import can_encrypt, uses_encrypted_network
-from manager.sidecars import main_task_of
-from manager.store import Event, EventKind, Transaction
-from manager.tasks import (
+from manager.queries.encryption import can_encrypt, uses_encrypted_network
+from manager.queries.nodes import is_usable
+from manager.queries.sidecars import main_task_of
+from manager.queries.tasks import (
     LOST_ENCRYPTION,
     LOST_RESOURCES,
     UNMET_CONSTRAINTS,
     in_order,
     is_live,
-    is_usable,
     satisfies,
     service_for,
 )
-from manager.worklist import Worklist
+from manager.state.store import Event, EventKind, Transaction
+from manager.state.worklist import Worklist
 
 MAX_CHECKS = 1_000
 """A step ends when it has checked at least this number of tasks."""
 
 
 class ConstraintEnforcer:
-    """Implements `manager.orchestrator.Controller`.
+    """Implements `manager.state.controller_runner.Controller`.
 
     Tasks are set to REJECTED if their node no longer satisfies their constraints or reservations, or can no longer
     encrypt their networks. The restart policy determines whether they are replaced. Tasks on paused and drained nodes

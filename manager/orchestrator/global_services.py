@@ -5,32 +5,31 @@ from collections.abc import Sequence
 from core.ids import IdSource
 from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.restart import may_replace, restart
-from manager.path_access import admits_all, changed_paths, is_checked, users_of, uses_of
-from manager.sidecars import is_sidecar, main_of
-from manager.store import Event, EventKind, Transaction
-from manager.tasks import (
+from manager.queries.nodes import must_leave, node_changed
+from manager.queries.paths import admits_all, changed_paths, is_checked, users_of, uses_of
+from manager.queries.sidecars import is_sidecar, main_of
+from manager.queries.tasks import (
     in_order,
     is_dead,
     is_dirty,
     is_live,
     is_wanted,
     may_have,
-    must_leave,
     new_task,
-    node_changed,
     spec_changed,
     successor,
     suits_group,
     want,
 )
-from manager.worklist import Timers, Worklist
+from manager.state.store import Event, EventKind, Transaction
+from manager.state.worklist import Timers, Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
 
 
 class GlobalOrchestrator:
-    """Implements `manager.orchestrator.Controller`."""
+    """Implements `manager.state.controller_runner.Controller`."""
 
     def __init__(self, ids: IdSource) -> None:
         self._ids = ids

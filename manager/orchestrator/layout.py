@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from core.model import Node, Service
-from manager.scheduler.constraint import label_of
+from manager.queries.constraints import label_of
+from manager.queries.tasks import in_order, is_live, may_have
 from manager.scheduler.spread import labels_of
-from manager.store import Slot, View
-from manager.tasks import in_order, is_live, may_have
+from manager.state.store import Slot, View
 
 _Path = tuple[str, ...]
 """A node's labels for the spread preferences, then its id."""

@@ -10,8 +10,8 @@ from dataclasses import replace
 from core.ids import IdSource
 from core.model import Service, ServiceMode, ServiceSpec, Task, TaskState, TaskStatus
 from manager.orchestrator.restart import may_still_run
-from manager.store import Transaction, View
-from manager.tasks import is_dirty, is_live, is_wanted, new_task
+from manager.queries.tasks import is_dirty, is_live, is_wanted, new_task
+from manager.state.store import Transaction, View
 
 ORDERED = "pyswarm.ordered"
 """The service's label. Its value is `true` or `false`, in any case."""

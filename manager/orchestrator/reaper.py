@@ -6,10 +6,10 @@ from dataclasses import replace
 from core.model import Cluster, Node, Service, Task, TaskState
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.update_status import is_unfinished
-from manager.releases import failed_task_id
-from manager.store import Event, EventKind, Transaction, slot_of
-from manager.tasks import in_order, is_dead, is_wanted, want
-from manager.worklist import Worklist
+from manager.queries.releases import failed_task_id
+from manager.queries.tasks import in_order, is_dead, is_wanted, want
+from manager.state.store import Event, EventKind, Transaction, slot_of
+from manager.state.worklist import Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""

@@ -15,11 +15,12 @@ from core.model import Node, Rebalance, Service, Task, TaskState, UpdateOrder
 from core.units import format_duration
 from manager.orchestrator.layout import Layout, Loads
 from manager.orchestrator.update_status import is_unfinished
-from manager.sidecars import main_task_of, sidecars_run, tasks_beside
-from manager.store import Event, EventKind, Slot, Transaction, slot_of
-from manager.tasks import ended_by_itself, in_order, is_live, new_task, node_changed, want
-from manager.volumes.binding import group_bindings
-from manager.worklist import Timers, Worklist
+from manager.queries.bindings import group_bindings
+from manager.queries.nodes import node_changed
+from manager.queries.sidecars import main_task_of, sidecars_run, tasks_beside
+from manager.queries.tasks import ended_by_itself, in_order, is_live, new_task, want
+from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
+from manager.state.worklist import Timers, Worklist
 
 PROGRESS_LIMIT = 600 * SECOND
 """Time without progress after which a rebalance ends with an error."""
@@ -56,7 +57,7 @@ class _Run:
 
 
 class Rebalancer:
-    """Implements `manager.orchestrator.Controller`."""
+    """Implements `manager.state.controller_runner.Controller`."""
 
     def __init__(self, ids: IdSource) -> None:
         self._ids = ids

@@ -10,23 +10,22 @@ from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
 from manager.orchestrator.restart import is_filled, replace_task, restart
-from manager.sidecars import is_sidecar, members_of
-from manager.store import Event, EventKind, Transaction, View
-from manager.tasks import (
+from manager.queries.bindings import can_bind, has_slot_volumes, must_be_replaced, own_slots
+from manager.queries.nodes import must_leave, node_changed
+from manager.queries.sidecars import is_sidecar, members_of
+from manager.queries.tasks import (
     is_dead,
     is_live,
     is_wanted,
-    must_leave,
     new_task,
-    node_changed,
     replicas_of,
     spec_changed,
     want,
     was_autoscaled,
     without_canary,
 )
-from manager.volumes.binding import can_bind, has_slot_volumes, must_be_replaced, own_slots
-from manager.worklist import Timers, Worklist
+from manager.state.store import Event, EventKind, Transaction, View
+from manager.state.worklist import Timers, Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -43,7 +42,7 @@ class _Plan:
 
 
 class ReplicatedOrchestrator:
-    """Implements `manager.orchestrator.Controller`.
+    """Implements `manager.state.controller_runner.Controller`.
 
     After a change of a service's spec, all its slots are checked. After a change of a task, only this task is checked.
     """

@@ -8,12 +8,12 @@ from dataclasses import replace
 from itertools import pairwise
 
 from core.clock import SECOND
-from core.defaults import RESTART_DELAY, grace_period
 from core.ids import IdSource
 from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task, TaskState
-from manager.sidecars import main_task_of
-from manager.store import PENDING, Transaction, View
-from manager.tasks import (
+from core.settings.defaults import RESTART_DELAY, grace_period
+from manager.queries.bindings import must_be_replaced
+from manager.queries.sidecars import main_task_of
+from manager.queries.tasks import (
     ended_by_itself,
     in_order,
     is_dead,
@@ -26,7 +26,7 @@ from manager.tasks import (
     successor,
     want,
 )
-from manager.volumes.binding import must_be_replaced
+from manager.state.store import PENDING, Transaction, View
 
 STOP_MARGIN = 10 * SECOND
 """If an earlier task in the slot does not stop, the new task starts this long (ns) after the end of the earlier task's

@@ -26,28 +26,18 @@ from core.units import format_duration
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace, may_still_run
 from manager.orchestrator.update_status import early_end, state_of
+from manager.queries.bindings import bindings_of
+from manager.queries.nodes import is_usable, must_leave
+from manager.queries.sidecars import sidecars_run, tasks_beside
+from manager.queries.tasks import ended_by_itself, is_dirty, is_live, is_wanted, newest, run_time, want, was_placed
 from manager.scheduler.verdicts import could_replace
-from manager.sidecars import sidecars_run, tasks_beside
-from manager.store import Slot, Transaction
-from manager.tasks import (
-    ended_by_itself,
-    is_dirty,
-    is_live,
-    is_usable,
-    is_wanted,
-    must_leave,
-    newest,
-    run_time,
-    want,
-    was_placed,
-)
-from manager.volumes.binding import bindings_of
-from manager.worklist import Timers
+from manager.state.store import Slot, Transaction
+from manager.state.worklist import Timers
 
 DEFAULT_MONITOR = 5 * SECOND
 GROUP_DELAY = 3 * SECOND
 """The least delay after a group with sidecars. A sidecar without a health check counts as running even if it ends at
-once, and its agent may hold the failure back (see worker.groups)."""
+once, and its agent may hold the failure back (see worker.tasks.groups)."""
 PLACEMENT_LIMIT = 600 * SECOND
 """A new task that has found no node for this time counts as failed."""
 

@@ -11,10 +11,19 @@ from core.model import (
     Task,
     TaskState,
 )
-from core.sidecars import valid_sidecar
-from manager.sidecars import may_serve
-from manager.store import View
-from manager.tasks import ended_by_itself, is_dirty, is_live, is_running, is_wanted, iteration_of, newest, replicas_of
+from core.settings.sidecars import valid_sidecar
+from manager.queries.sidecars import may_serve
+from manager.queries.tasks import (
+    ended_by_itself,
+    is_dirty,
+    is_live,
+    is_running,
+    is_wanted,
+    iteration_of,
+    newest,
+    replicas_of,
+)
+from manager.state.store import View
 
 _GOALS = {
     DependencyCondition.SERVICE_STARTED: "to start",

@@ -9,16 +9,16 @@ from dataclasses import replace
 
 from core.model import Service, Task, TaskState
 from manager.orchestrator.start_conditions import wait_reason
-from manager.sidecars import main_task_of
-from manager.store import Event, EventKind, Transaction
-from manager.worklist import Worklist
+from manager.queries.sidecars import main_task_of
+from manager.state.store import Event, EventKind, Transaction
+from manager.state.worklist import Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
 
 
 class StartOrder:
-    """Implements `manager.orchestrator.Controller`."""
+    """Implements `manager.state.controller_runner.Controller`."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, dict[str, None]] = {}

@@ -4,17 +4,17 @@ from collections.abc import Sequence
 
 from core.model import Node, NodeState, Task, TaskState
 from manager.orchestrator.restart import may_still_run, start_time
-from manager.sidecars import main_task_of, tasks_beside
-from manager.store import Event, EventKind, Transaction
-from manager.tasks import is_dead, is_live, is_wanted, neighbours, target_state_of
-from manager.worklist import Timers, Worklist
+from manager.queries.sidecars import main_task_of, tasks_beside
+from manager.queries.tasks import is_dead, is_live, is_wanted, neighbours, target_state_of
+from manager.state.store import Event, EventKind, Transaction
+from manager.state.worklist import Timers, Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
 
 
 class Starter:
-    """Implements `manager.orchestrator.Controller`."""
+    """Implements `manager.state.controller_runner.Controller`."""
 
     def __init__(self) -> None:
         self._tasks: Worklist[str] = Worklist()
@@ -81,5 +81,5 @@ def _may_write(tx: Transaction, task: Task) -> bool:
 
 
 def _is_held(task: Task) -> bool:
-    """manager.orchestrator.sidecars starts the sidecars."""
+    """manager.workloads.sidecars starts the sidecars."""
     return task.desired_state is TaskState.READY and not is_dead(task) and task.main is None

@@ -17,11 +17,10 @@ from core.model import (
     UpdateOrder,
     UpdateState,
 )
-from manager.ingress_network import needs_route_address
-from manager.orchestrator.group_updates import include_sidecars
 from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.rollout import OrderedRollout, Rollout
+from manager.orchestrator.sidecar_updates import include_sidecars
 from manager.orchestrator.update_status import (
     HALTED,
     ROLLING,
@@ -34,20 +33,12 @@ from manager.orchestrator.update_status import (
     wait_for,
     write_status,
 )
-from manager.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
-from manager.store import Event, EventKind, Slot, Transaction, slot_of
-from manager.tasks import (
-    in_order,
-    is_dirty,
-    is_live,
-    is_usable,
-    node_changed,
-    replicas_of,
-    spec_changed,
-    successor,
-    want,
-)
-from manager.worklist import Worklist
+from manager.queries.ingress_network import needs_route_address
+from manager.queries.nodes import is_usable, node_changed
+from manager.queries.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
+from manager.queries.tasks import in_order, is_dirty, is_live, replicas_of, spec_changed, successor, want
+from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
+from manager.state.worklist import Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -56,7 +47,7 @@ MAX_CHECKS = 1_000
 
 
 class UpdateSupervisor:
-    """Implements `manager.orchestrator.Controller`.
+    """Implements `manager.state.controller_runner.Controller`.
 
     After a change of a service's spec, all its slots are scanned. Later, only the slots of changed tasks are checked.
     """

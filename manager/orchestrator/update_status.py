@@ -4,8 +4,6 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from core.autoscale import with_kept_replicas
-from core.canary import valid_canary
 from core.model import (
     FailureAction,
     Service,
@@ -18,11 +16,13 @@ from core.model import (
     UpdateStatus,
 )
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
-from manager.routing.ownership import route_conflict
-from manager.sidecars import changes_group, is_sidecar, members_of, sidecars_of
-from manager.store import Transaction, View
-from manager.tasks import is_dirty, is_wanted
-from manager.volumes.binding import exclusive_volumes
+from core.settings.autoscale import with_kept_replicas
+from core.settings.canary import valid_canary
+from manager.queries.bindings import exclusive_volumes
+from manager.queries.route_owners import route_conflict
+from manager.queries.sidecars import changes_group, is_sidecar, members_of, sidecars_of
+from manager.queries.tasks import is_dirty, is_wanted
+from manager.state.store import Transaction, View
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 HALTED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)

@@ -4,17 +4,17 @@ from collections.abc import Iterable, Sequence
 
 from core.model import Config, ContainerSpec, Release, Secret, SecretOrConfig, SecretOrConfigKey, Service, Task
 from core.model.secrets_and_configs import key_of, references_of
-from manager.releases import pins
-from manager.store import Event, EventKind, Transaction, View
-from manager.tasks import is_dead
-from manager.worklist import Worklist
+from manager.queries.releases import pins
+from manager.queries.tasks import is_dead
+from manager.state.store import Event, EventKind, Transaction, View
+from manager.state.worklist import Worklist
 
 MAX_WRITES = 50
 """The maximum number of writes in one step."""
 
 
 class VersionReaper:
-    """Implements `manager.orchestrator.Controller`.
+    """Implements `manager.state.controller_runner.Controller`.
 
     A version is deleted when a newer one exists and `is_used` returns False.
     """

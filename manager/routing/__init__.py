@@ -1,1 +1,1 @@
-"""The router on the managers: its settings, its service, its image and its traffic."""
+"""Routes: the router's service, image and state, certificates, traffic and canary updates."""

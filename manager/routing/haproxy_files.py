@@ -12,7 +12,7 @@ import tarfile
 from pathlib import Path
 from typing import NamedTuple
 
-from core import oci
+from core.docker import oci
 from core.errors import FailedPrecondition
 from core.programs import run_program
 from manager.routing.image import Build

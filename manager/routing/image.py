@@ -3,13 +3,13 @@
 import re
 from typing import NamedTuple
 
-from core.images import DEFAULT_TAG, HAPROXY_VERSION, reference_of
+from core.docker.images import DEFAULT_TAG, HAPROXY_VERSION, reference_of
 from core.model import Image, ImageSpec, Service, UpdateState
 from manager.images.catalog import add_image, tag_image
 from manager.images.holders import copies_of, copying
+from manager.queries.tasks import is_running
 from manager.routing.settings import change_router, router_of
-from manager.store import Transaction, View
-from manager.tasks import is_running
+from manager.state.store import Transaction, View
 
 IMAGE_NAME = "pyswarm/router"
 _CHANGED_AT = "pyswarm.haproxy.changed-at"

@@ -5,21 +5,21 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 
-from core import oci
 from core.clock import Clock
+from core.docker import oci
+from core.docker.images import KEY_BYTES
 from core.errors import PyswarmError
 from core.ids import new_id
-from core.images import KEY_BYTES
 from core.logs import logger
 from core.model import Image, Node, Router, Service
-from core.routes import valid_routes
+from core.settings.routes import valid_routes
 from manager.images.holders import is_candidate, is_up
 from manager.images.manifests import LocalBlobs, read_image
-from manager.replicator import Replicator
 from manager.routing.haproxy_files import HostProxy, find_haproxy, image_blobs
 from manager.routing.image import IMAGE_NAME, is_upgrade, lacks_image, set_default_image
 from manager.routing.settings import change_router, routed_service, router_of
-from manager.store import Commit, Event, EventKind, Store
+from manager.state.replicator import Replicator
+from manager.state.store import Commit, Event, EventKind, Store
 
 UPGRADE_INTERVAL = 600.0
 """Seconds between checks whether the host's packages were updated."""

@@ -6,9 +6,9 @@ from core.errors import InvalidArgument
 from core.host_addresses import with_address
 from core.model import PortConfig, Protocol, RouterSpec, Service, ServiceSpec
 from core.ports import JOINING_OFFSET, RELAY_PORT
-from core.routes import HTTP_PORT, HTTPS_PORT, is_router
+from core.settings.routes import HTTP_PORT, HTTPS_PORT, is_router
 from manager.routing.settings import routed_service, router_of
-from manager.store import View
+from manager.state.store import View
 
 
 def router_ports(settings: RouterSpec) -> tuple[PortConfig, ...]:

@@ -3,9 +3,9 @@
 from typing import Any
 
 from core.model import Router, Service
-from core.routes import ROUTER_NAME, is_router, valid_routes
-from manager.store import Transaction, View
-from manager.store.fast_replace import changed
+from core.settings.routes import ROUTER_NAME, is_router, valid_routes
+from manager.state.store import Transaction, View
+from manager.state.store.fast_replace import changed
 
 ROUTER_ID = "router"
 _DEFAULT = Router(ROUTER_ID)

@@ -9,9 +9,9 @@ from core.clock import SECOND
 from core.model import Service
 from core.model.routing import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
-from core.routes import is_router, valid_routes
-from manager.store import Commit, Store
-from manager.tasks import is_dead, is_live
+from core.settings.routes import is_router, valid_routes
+from manager.queries.tasks import is_dead, is_live
+from manager.state.store import Commit, Store
 
 _RECENT = 60 * SECOND
 _BUCKET = 5 * SECOND

@@ -5,12 +5,12 @@ from collections.abc import Iterable, Iterator
 from core.executors import EXECUTOR_LABEL, NATIVE
 from core.model import Availability, NodeState, Platform, Plugin, Role
 from core.model.tunnels import WIREGUARD
-from core.run_options import CDI, GPU
+from core.settings.run_options import CDI, GPU
 from core.units import format_size
 from core.words import pluralize
-from manager.encryption import encryption_problem
+from manager.queries.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
+from manager.queries.encryption import encryption_problem
 from manager.scheduler import unknown_keys
-from manager.scheduler.constraint import Constraint, is_engine_label, is_label, label_name, matches, value_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import IPV6, OVERLAY, Requirements, units
 

@@ -8,8 +8,8 @@ from typing import NamedTuple, Protocol
 
 from core.model import Node, Task, VolumeClaim
 from manager.scheduler.requirements import PathAccess
-from manager.store import Transaction, View
-from manager.worklist import Worklist
+from manager.state.store import Transaction, View
+from manager.state.worklist import Worklist
 
 FindPaths = Callable[[View, Task], PathAccess | None]
 """Returns None for a task that needs no path."""

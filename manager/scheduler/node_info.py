@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from core.engine_needs import is_native
 from core.host_addresses import PortHolders
 from core.levels import FIRST
 from core.model import (
@@ -16,6 +15,7 @@ from core.model import (
     Platform,
     Resources,
 )
+from core.settings.engine_needs import is_native
 from manager.scheduler.requirements import Requirements, normal_platform, units
 
 _UNDESCRIBED = NodeDescription()

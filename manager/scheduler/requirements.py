@@ -6,10 +6,8 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
-from core import one_offs
-from core.engine_needs import engine_needs
-from core.images import SINCE as IMAGES_SINCE
-from core.images import images_of, is_cluster_image, without_tag
+from core.docker.images import SINCE as IMAGES_SINCE
+from core.docker.images import images_of, is_cluster_image, without_tag
 from core.levels import FIRST
 from core.model import (
     Binding,
@@ -31,14 +29,16 @@ from core.model import (
 from core.model.network import is_encrypted
 from core.model.tunnels import WIREGUARD
 from core.newer_values import level_needed
-from core.routes import SINCE as ROUTES_SINCE
-from core.run_options import needed_features
-from core.sidecars import NETWORK
-from core.sidecars import SINCE as SIDECARS_SINCE
-from manager.encryption import is_encrypted_ingress
-from manager.ingress_network import needs_route_address
-from manager.scheduler.constraint import Constraint, parse_constraints
-from manager.store import View
+from core.settings import one_offs
+from core.settings.engine_needs import engine_needs
+from core.settings.routes import SINCE as ROUTES_SINCE
+from core.settings.run_options import needed_features
+from core.settings.sidecars import NETWORK
+from core.settings.sidecars import SINCE as SIDECARS_SINCE
+from manager.queries.constraints import Constraint, parse_constraints
+from manager.queries.encryption import is_encrypted_ingress
+from manager.queries.ingress_network import needs_route_address
+from manager.state.store import View
 
 VOLUME_PLUGIN, LOG_PLUGIN = "Volume", "Log"
 OVERLAY, IPV6 = "overlay", "ipv6"

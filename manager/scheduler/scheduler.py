@@ -7,7 +7,9 @@ from itertools import islice
 
 from core.clock import SECOND
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Volume, VolumeClaim
-from manager.encryption import is_encrypted_ingress
+from manager.queries.encryption import is_encrypted_ingress
+from manager.queries.sidecars import tasks_beside
+from manager.queries.tasks import NEVER_PLACED
 from manager.scheduler.bound import BoundTasks, FindPaths, Homes, Route
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import NO_SUITABLE_NODE, READY, explain, filters_for, objection_of
@@ -18,8 +20,7 @@ from manager.scheduler.queue import Group, Queue, key_of
 from manager.scheduler.requirements import PathAccess, Requirements, RequirementsCache, features_of, special_features
 from manager.scheduler.sidecars import describe_group, joint_paths, joint_requirements, joint_route, unplaced_sidecars
 from manager.scheduler.spread import spread, spread_by_labels, stay
-from manager.sidecars import tasks_beside
-from manager.store import Event, EventKind, Transaction, View
+from manager.state.store import Event, EventKind, Transaction, View
 
 MAX_TASKS = 200
 """The maximum number of tasks that one step changes or checks."""
@@ -27,12 +28,11 @@ MAX_READ = 1_000
 """The maximum number of tasks that one step reads."""
 SUSPECT_RETRY = SECOND
 """The time between two checks of disconnected nodes. No event reports that a node has reconnected."""
-NEVER_PLACED = "stopped before it had a node"
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
 class Scheduler:
-    """Implements `manager.orchestrator.Controller`.
+    """Implements `manager.state.controller_runner.Controller`.
 
     `is_suspect` returns whether the connection to a node is broken. Without `homes`, volumes, paths and
     sidecars are ignored.

@@ -8,10 +8,10 @@ from typing import TypeVar
 from core.model import Platform, Task, TaskState
 from core.units import format_size
 from core.words import pluralize
+from manager.queries.sidecars import tasks_beside
 from manager.scheduler.bound import Route
 from manager.scheduler.requirements import PathAccess, Requirements
-from manager.sidecars import tasks_beside
-from manager.store import View
+from manager.state.store import View
 
 T = TypeVar("T")
 _NO_PLATFORM = Platform("none", "none")

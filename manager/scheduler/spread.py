@@ -9,7 +9,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 
 from core.model import Placement
-from manager.scheduler.constraint import is_label, label_of
+from manager.queries.constraints import is_label, label_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.pool import Pool
 

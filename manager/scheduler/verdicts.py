@@ -3,15 +3,15 @@
 from collections.abc import Collection, Iterable
 
 from core.model import MainTask, Node, NodeVerdict, Objection, Task, TaskState
-from manager.path_access import admits_all, uses_of
+from manager.queries.paths import admits_all, uses_of
+from manager.queries.sidecars import main_task_of, shares_of, sidecars_of
 from manager.scheduler.advice import name_of
 from manager.scheduler.filters import filters_for
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.requirements import Requirements, RequirementsCache, current_requirements
 from manager.scheduler.sidecars import joint_requirements, unplaced_sidecars
-from manager.sidecars import main_task_of, shares_of, sidecars_of
-from manager.store import View
+from manager.state.store import View
 
 
 def verdicts(view: View, wanted: Task, suspects: Collection[str]) -> tuple[NodeVerdict, ...]:

@@ -1,5 +1,1 @@
-"""Opens streams to nodes, for requests about their containers."""
-
-from manager.streams.streams import Streams
-
-__all__ = ["Streams"]
+"""What clients follow: changes of the store, containers' logs, and streams to nodes."""

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from types import SimpleNamespace
 from typing import NamedTuple
 
+from core.docker.tar_trees import CONTENT, pack, reason_of, root_name, unpack
 from core.errors import InvalidArgument
-from core.tar_trees import CONTENT, pack, reason_of, root_name, unpack
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import OperationFailed
 

@@ -3,7 +3,7 @@
 import re
 from datetime import UTC, datetime
 
-from core.images import is_cluster_image
+from core.docker.images import is_cluster_image
 from pyswarm.common.durations import duration_in_words
 
 SHORT_ID = 12

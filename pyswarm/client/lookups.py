@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from core.labels import STACK
-from core.sidecars import SIDECAR_OF
+from core.settings.labels import STACK
+from core.settings.sidecars import SIDECAR_OF
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.workloads import main_of

@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from core.docker.image_cache import ON
+from core.docker.images import DOCKER_HUB, registry_of
 from core.errors import FailedPrecondition
-from core.image_cache import ON
-from core.images import DOCKER_HUB, registry_of
 from pyswarm.client.connection import Client
 
 _HUB = "https://index.docker.io/v1/"

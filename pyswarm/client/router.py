@@ -1,7 +1,7 @@
 """Reads and changes the router's settings."""
 
 from core.errors import FailedPrecondition
-from core.routes import SINCE
+from core.settings.routes import SINCE
 from pyswarm.client.connection import Client, Json
 
 ROUTER = "/pyswarm/router"

@@ -9,8 +9,8 @@ from copy import deepcopy
 from typing import Any
 
 from core.errors import FailedPrecondition
-from core.labels import NO_NODE, STOPPED
-from core.sidecars import SHARES, SIDECAR_OF
+from core.settings.labels import NO_NODE, STOPPED
+from core.settings.sidecars import SHARES, SIDECAR_OF
 
 Json = Any
 

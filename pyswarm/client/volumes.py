@@ -5,8 +5,8 @@ A daemon of an earlier version lacks these API calls. The functions then find no
 
 from collections.abc import Sequence
 
-from core.labels import STACK
-from core.volumes import Policy
+from core.settings.labels import STACK
+from core.settings.volumes import Policy
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.mounts import named_volumes

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping
 
-from core.autoscale import kept_replicas, valid_autoscale
-from core.cron import CRON
-from core.sidecars import valid_sidecar
+from core.settings.autoscale import kept_replicas, valid_autoscale
+from core.settings.cron import CRON
+from core.settings.sidecars import valid_sidecar
 from pyswarm.client.connection import Json
 from pyswarm.client.stopping import is_job
 

@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Iterator
 from typing import Any
 
-from core.run_options import OPTIONS, Kind
+from core.settings.run_options import OPTIONS, Kind
 
 Json = Any
 

@@ -7,12 +7,12 @@ from itertools import takewhile
 from operator import eq
 from typing import Any, NamedTuple
 
+from core.docker.project_files import CONTENT_LABEL, FILES_LABEL
 from core.host_addresses import with_address
-from core.project_files import CONTENT_LABEL, FILES_LABEL
-from core.routes import settings_of, valid_routes, without_routes
-from core.run_options import OPTIONS, Kind
+from core.settings.routes import settings_of, valid_routes, without_routes
+from core.settings.run_options import OPTIONS, Kind
+from core.settings.volumes import PREFIX, own_labels
 from core.units import format_duration, format_size
-from core.volumes import PREFIX, own_labels
 
 Json = Any
 

@@ -1,11 +1,13 @@
 """The daemon's process: start-up and orderly shutdown."""
 
 import asyncio
+import faulthandler
 import gc
 import grp
 import os
 import resource
 import signal
+import socket
 from contextlib import suppress
 
 from core import logs
@@ -23,7 +25,6 @@ from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
-from pyswarm.daemon.watchdog import Watchdog
 from worker.executor.factory import backend_module
 from worker.executor.sockets import Kind
 
@@ -37,9 +38,9 @@ _RESUME_POLL = 0.05
 _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
-    "manager.manager",
-    "pyswarm.daemon.api.routes",
-    "pyswarm.daemon.metrics.certificates",
+    "manager.server.manager",
+    "pyswarm.daemon.api.endpoints",
+    "pyswarm.daemon.metrics.routes",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
@@ -51,6 +52,7 @@ _LATE_MODULES = (
 )
 
 log = logs.logger("node")
+_MESSAGES_PER_TIMEOUT = 4
 
 
 def run(config: DaemonConfig) -> int:
@@ -89,10 +91,10 @@ async def load_remaining_modules(delay: float, executor: str = "docker") -> None
     """After `delay` seconds, import the modules that this node has not needed yet.
 
     Otherwise, the daemon could import them after an update of pyswarm's files, and mix modules of two versions
-    until its next restart. `manager.certificates.acme.libraries` does the same for the large libraries of ACME.
+    until its next restart. `manager.routing.certificates.acme.libraries` does the same for the large libraries of ACME.
     """
     await asyncio.sleep(delay)
-    native = ("pyswarm.daemon.native.routes",) if executor == "native" else ()
+    native = ("pyswarm.daemon.native.late_endpoints",) if executor == "native" else ()
     for module in (*_LATE_MODULES, backend_module(executor), *native):
         try:
             await import_late(module)
@@ -192,3 +194,22 @@ def _is_manager_starting(node: LocalNodeApi) -> bool:
     except Unavailable as error:
         return not isinstance(error, NotManager | SwarmLocked)
     return False
+
+
+class Watchdog:
+    """Does nothing unless the unit sets WatchdogSec. Create it before any child process, which must not notify."""
+
+    def __init__(self) -> None:
+        address = os.environ.pop("NOTIFY_SOCKET", "")
+        self._address = "\0" + address[1:] if address.startswith("@") else address
+        self._timeout = int(os.environ.pop("WATCHDOG_USEC", "0")) / 1e6
+        if self._timeout:
+            # The unit's WatchdogSignal. Unlike SIGABRT, it leaves no core dump, which would contain secrets.
+            faulthandler.register(signal.SIGALRM, file=2, chain=True)
+
+    async def run(self) -> None:
+        """Notify systemd regularly, until cancelled."""
+        while self._address and self._timeout:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock, suppress(OSError):  # systemd may be busy
+                sock.sendto(b"WATCHDOG=1", socket.MSG_DONTWAIT, self._address)
+            await asyncio.sleep(self._timeout / _MESSAGES_PER_TIMEOUT)

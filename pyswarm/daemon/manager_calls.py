@@ -7,7 +7,7 @@ from typing import TypeVar
 import grpc
 
 from core.errors import NotLeader, PyswarmError, Unavailable
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 

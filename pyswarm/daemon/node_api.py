@@ -16,10 +16,10 @@ from worker.network.data_path import DataPath
 from worker.network.state import KnownNetwork
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.backup import BlobData
     from manager.control.api import ControlApi
-    from manager.store import View
-    from manager.streams import Streams
+    from manager.state.backup import BlobData
+    from manager.state.store import View
+    from manager.streams.node_streams import Streams
 
 __all__ = [
     "ATTACHMENT_LABEL",

@@ -5,8 +5,8 @@ from difflib import get_close_matches
 
 from core.errors import FailedPrecondition, NotFound
 from core.model import Service, Task, TaskState, TaskStatus
-from manager.store import View
-from manager.tasks import is_running, is_wanted
+from manager.queries.tasks import is_running, is_wanted
+from manager.state.store import View
 
 _CONTAINER_ID = re.compile(r"[0-9a-f]{4,64}")
 _SHORTEST_TASK_ID = 8

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from core.autoscale import LABEL as AUTOSCALE
-from core.autoscale import PARSERS
-from core.cron import PAUSED
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from core.volumes import Policy, Sharing, settings_of
+from core.settings.autoscale import LABEL as AUTOSCALE
+from core.settings.autoscale import PARSERS
+from core.settings.cron import PAUSED
+from core.settings.volumes import Policy, Sharing, settings_of
 from core.words import pluralize, shortened
 from pyswarm.client.workloads import main_of, with_kept_count
 from pyswarm.dashboard.cluster import Cluster, Json

@@ -3,8 +3,8 @@
 import re
 from collections.abc import AsyncIterator, Iterator
 
+from core.docker.log_frames import STDERR, STDOUT, SYSTEM, FrameParser, error_text
 from core.errors import Unavailable
-from core.log_frames import STDERR, STDOUT, SYSTEM, FrameParser, error_text
 from core.text import printable
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.log_lines import Details, split

@@ -10,7 +10,7 @@ from google.protobuf.message import Message as Wire
 
 from core.errors import FailedPrecondition, InvalidArgument, PermissionDenied, PyswarmError
 from core.model import Role
-from core.rpc import abort
+from core.transport.rpc import abort
 from identity.access import Context, peer_identity
 from proto import raft_pb2 as pb
 from proto import raft_pb2_grpc

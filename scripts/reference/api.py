@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 from inspect import getdoc
 
-from pyswarm.daemon.api.routes import DISCOVERY_ROUTES, NOUNS, ROUTES
-from pyswarm.daemon.api.start_routes import Route
+from pyswarm.daemon.api.endpoints import DISCOVERY_ROUTES, NOUNS, ROUTES
+from pyswarm.daemon.api.start_endpoints import Route
 from scripts.reference.markdown import code, escaped, table
 
 _INTRO = """# API

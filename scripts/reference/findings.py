@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from enum import Enum
 from itertools import pairwise
 
-from manager.diagnosis.finding import Code, Severity, SubjectKind
 from manager.diagnosis.status import Phase
+from manager.queries.finding import Code, Severity, SubjectKind
 from scripts.reference.markdown import code, escaped, table
 
 _INTRO = """# Findings

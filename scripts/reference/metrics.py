@@ -8,14 +8,13 @@ from prometheus_client.metrics_core import Metric
 
 from core.model import Resources
 from core.model.traffic import NO_REPORTS
-from manager.store import Store
+from manager.state.store import Store
 from pyswarm.daemon.metrics import volumes
-from pyswarm.daemon.metrics.certificates import certificate_metrics
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.containers import SampleCollector
 from pyswarm.daemon.metrics.images import image_metrics
 from pyswarm.daemon.metrics.releases import release_metric
-from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector
+from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector, certificate_metrics
 from pyswarm.daemon.metrics.server import NodeCollector
 from pyswarm.daemon.metrics.workloads import WorkloadCollector
 from scripts.reference.markdown import code, escaped, table

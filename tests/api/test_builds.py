@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from core.images import is_cluster_image
+from core.docker.images import is_cluster_image
 from core.model import Image, Platform
 from tests.support.engine import engine
 from tests.support.fake_node import FakeNode

@@ -10,7 +10,7 @@ import pytest
 
 from core.levels import LEVEL
 from core.model import Service, Task, TaskState, TaskStatus
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.docker_cli import DockerCli, Result
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

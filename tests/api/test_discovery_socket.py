@@ -7,7 +7,7 @@ import aiohttp
 import pytest
 
 from pyswarm.daemon.api.app import make_discovery_app
-from pyswarm.daemon.api.routes import NOUNS, ROUTES
+from pyswarm.daemon.api.endpoints import NOUNS, ROUTES
 from pyswarm.daemon.http.server import Server
 from tests.support.docker_cli import DockerCli
 

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from core.labels import STACK
 from core.model import UpdateState, UpdateStatus
+from core.settings.labels import STACK
 from manager.orchestrator.update_status import CANARY_FAILED
 from manager.routing.settings import change_router
 from tests.support.memory_cluster import MemoryCluster

@@ -20,8 +20,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from yarl import URL
 
-from manager.control.validation.service import MAX_REPLICAS
-from pyswarm.daemon.api.routes import NOUNS, ROUTER
+from core.limits import MAX_REPLICAS
+from pyswarm.daemon.api.endpoints import NOUNS, ROUTER
 from pyswarm.daemon.node_api import InitRequest
 from tests.api.test_unknown_keys import CLUSTER, INIT, JOIN, NODE, SERVICE
 from tests.support.api_server import serve

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.model import Endpoint, NodeDescription
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.docker_cli import DockerCli
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

@@ -10,7 +10,7 @@ import pytest
 
 from core import errors
 from core.model import Role
-from pyswarm.daemon.api.routes import NOUNS, ROUTER
+from pyswarm.daemon.api.endpoints import NOUNS, ROUTER
 from pyswarm.daemon.http.request import MAX_BODY
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode

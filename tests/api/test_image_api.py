@@ -10,8 +10,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from core import oci
-from core.images import MAX_BLOB, MIN_AGE, engine_name, reference_of
+from core.docker import oci
+from core.docker.images import MAX_BLOB, MIN_AGE, engine_name, reference_of
 from core.model import Image, NodeState, NodeStatus, Role
 from pyswarm.daemon.api import image_push
 from tests.support.memory_cluster import MemoryCluster

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 import aiohttp
 import pytest
 
-from core import oci
+from core.docker import oci
 from core.model import Image
-from manager.backup import sealed
 from manager.images.holders import copies_of
+from manager.state.backup import sealed
 from tests.support.api_server import serve
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.pushes import build_of, missing_blobs, push

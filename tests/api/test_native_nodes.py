@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.model import LogDriver
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.memory_cluster import MemoryCluster, make_native
 from tests.support.pyswarm_cli import PyswarmCli
 

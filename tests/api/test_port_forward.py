@@ -17,7 +17,7 @@ import pytest
 from core.model import ContainerStatus, Role
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
-from manager.streams import Streams
+from manager.streams.node_streams import Streams
 from proto.streams_pb2 import PortConnection, StreamInvitation
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
 from tests.support.certificates import Issuer
@@ -26,7 +26,7 @@ from tests.support.memory_cluster import MemoryCluster
 from tests.support.ports import free_port
 from tests.support.pyswarm_cli import PyswarmCli, Terminal
 from tests.support.waiting import eventually
-from worker.machine import Observed
+from worker.executor.machine import Observed
 from worker.streams import StreamServer, connect_port
 
 LOOPBACK = "127.0.0.1"

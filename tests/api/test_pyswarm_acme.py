@@ -2,8 +2,8 @@
 
 import pytest
 
-from core.acme import LETS_ENCRYPT_TERMS, has_consent
 from core.model import AcmeSettings, Service
+from core.settings.acme import LETS_ENCRYPT_TERMS, has_consent
 from manager.routing.settings import router_of
 from tests.support.pebble import server_certificate
 from tests.support.waiting import eventually

@@ -8,7 +8,7 @@ import stat
 import pytest
 
 from core.errors import Unavailable
-from manager.backup import sealed
+from manager.state.backup import sealed
 from pyswarm.daemon.api.handlers.backup import HEADER
 from tests.support.pyswarm_cli import PyswarmCli
 

@@ -11,11 +11,11 @@ import pytest
 
 from core.model import Certificate, PendingOrder, Secret
 from core.model.certificates import INTERNAL
-from manager.certificates.choice import certificate_for
-from manager.certificates.internal import InternalIssuer
-from manager.certificates.issuing import IssuingLoop
-from manager.watch import Selector
-from pyswarm.daemon.metrics.certificates import certificate_metrics
+from manager.routing.certificates.choice import certificate_for
+from manager.routing.certificates.internal import InternalIssuer
+from manager.routing.certificates.issuing import IssuingLoop
+from manager.streams.watch import Selector
+from pyswarm.daemon.metrics.routes import certificate_metrics
 from tests.support.memory_cluster import HOUR, START, MemoryCluster
 from tests.support.own_certificates import OwnAuthority
 from tests.support.pyswarm_cli import PyswarmCli

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from core.model import LogLine, PortConfig, PublishMode, TaskState
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.docker_cli import DockerCli, Result
 from tests.support.fake_node import FakeNode
 from tests.support.memory_cluster import START, MemoryCluster

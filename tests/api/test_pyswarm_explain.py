@@ -9,7 +9,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Availability, NodeSpec, TaskState, TaskStatus
-from manager.store import Transaction
+from manager.state.store import Transaction
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_node import FakeNode

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from core.run_options import OPTIONS
+from core.settings.run_options import OPTIONS
 from pyswarm.cli.main import cli
 from pyswarm.cli.parsing.help_pages import FILTERS
 from pyswarm.cli.parsing.usage import UNSUPPORTED_FLAGS

@@ -3,8 +3,8 @@
 import json
 from dataclasses import replace
 
-from core.labels import STACK
 from core.model import NodeState, NodeStatus
+from core.settings.labels import STACK
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 

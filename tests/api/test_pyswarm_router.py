@@ -8,10 +8,10 @@ import pytest
 
 from core.levels import LEVEL
 from core.model import AcmeAccount, AcmeSettings, Router, RouterSpec
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from manager.routing.settings import change_router, router_of, router_service
-from manager.store import Event
-from manager.watch import Selector
+from manager.state.store import Event
+from manager.streams.watch import Selector
 from tests.support.memory_cluster import MemoryCluster
 
 UPDATE = "http://node/pyswarm/router/update"

@@ -13,7 +13,7 @@ from core.errors import FailedPrecondition
 from core.model import NodeState, NodeStatus
 from core.model.routes import Route
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
-from core.routes import route_labels
+from core.settings.routes import route_labels
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
 from pyswarm.cli.monitoring.stats import _screen

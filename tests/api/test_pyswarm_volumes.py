@@ -10,7 +10,7 @@ import pytest
 
 from core.errors import Unavailable
 from core.model import CopyKind, LocalVolume, NodeState, Volume, VolumeCopy
-from core.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
+from core.settings.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
 from tests.support.docker_cli import Result
 from tests.support.memory_cluster import START, MemoryCluster, make_native
 from tests.support.pyswarm_cli import PyswarmCli

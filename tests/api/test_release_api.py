@@ -8,9 +8,9 @@ from typing import Any
 import aiohttp
 import pytest
 
-from core.labels import STACK
 from core.model import Release
-from manager.store import Store
+from core.settings.labels import STACK
+from manager.state.store import Store
 from pyswarm.daemon.metrics.releases import release_metric
 from tests.api.test_volume_api import PASSWORD, Api
 from tests.support.memory_cluster import MemoryCluster

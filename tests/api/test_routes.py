@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from core.routes import valid_routes
+from core.settings.routes import valid_routes
 from tests.support.docker_cli import DockerCli, Result
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

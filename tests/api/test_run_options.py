@@ -5,7 +5,7 @@ from pathlib import Path
 
 from core.clock import SECOND
 from core.model import ContainerSpec, Hook, Platform, RunOptions, TaskState
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.docker_cli import DockerCli
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

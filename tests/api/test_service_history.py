@@ -10,7 +10,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Availability, NodeState, NodeStatus, TaskState
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.docker_cli import DockerCli
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from core.socket_mounts import LABEL, container_warnings
+from core.settings.socket_mounts import LABEL, container_warnings
 from tests.support.docker_cli import DockerCli
 
 STACK = "services: {proxy: {image: busybox, volumes: ['%s:/mounted:ro'], %s}}"

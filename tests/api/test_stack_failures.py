@@ -7,7 +7,7 @@ import pytest
 
 from core.model import LogLine, TaskState, UpdateState, UpdateStatus
 from manager.orchestrator.update_status import early_end
-from manager.store import Transaction
+from manager.state.store import Transaction
 from pyswarm.cli.stack.plan import CHANGES
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

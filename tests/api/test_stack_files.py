@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from core import paths
+from core.settings import paths
 from tests.support.stack_deployments import copy_files, two_clusters
 
 OWN = Path(__file__).parent / "stacks"

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from core.model import UpdateState, UpdateStatus
-from manager.store import Store, Transaction
-from manager.tasks import replicas_of
+from manager.queries.tasks import replicas_of
+from manager.state.store import Store, Transaction
 from pyswarm.cli.stack.plan import CHANGES
 from tests.support.docker_cli import Result
 from tests.support.memory_cluster import MemoryCluster

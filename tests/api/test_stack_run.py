@@ -7,9 +7,9 @@ import pytest
 
 from core.levels import LEVEL
 from core.model import RestartCondition, Service, ServiceSpec
-from manager.control.one_offs import one_off_spec
-from manager.distribution.network_entries import entries_of
-from manager.store import EventKind
+from manager.networks.network_entries import entries_of
+from manager.state.store import EventKind
+from manager.workloads.one_offs import one_off_spec
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 

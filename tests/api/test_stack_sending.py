@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 
 from core.model import UpdateState, UpdateStatus
-from manager.store import Transaction
+from manager.state.store import Transaction
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.names import IMAGE

@@ -7,7 +7,7 @@ from typing import Any
 import aiohttp
 
 from core.model import TaskState
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.waiting import eventually

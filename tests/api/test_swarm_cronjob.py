@@ -8,7 +8,7 @@ import pytest
 from aiohttp import ClientSession
 
 from core.model import TaskState
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.memory_cluster import MemoryCluster
 
 API = "http://pyswarm/v1.44"

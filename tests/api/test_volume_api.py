@@ -24,10 +24,10 @@ from core.model import (
     VolumeJobStatus,
     VolumeRuns,
 )
-from core.volumes import BACKUP, HOMES, PLACEMENT, RESTIC, RSYNC
-from manager.recovery import with_first_node
-from manager.volumes.orders import orders_for
-from pyswarm.daemon.api.routes import VOLUME_ACTIONS
+from core.settings.volumes import BACKUP, HOMES, PLACEMENT, RESTIC, RSYNC
+from manager.server.recovery import with_first_node
+from manager.storage.volumes.orders import orders_for
+from pyswarm.daemon.api.endpoints import VOLUME_ACTIONS
 from pyswarm.daemon.wire.json_types import show_time
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.unit.daemon.wire.specs import every_damage

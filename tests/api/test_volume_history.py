@@ -6,7 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import LocalVolume, NodeState, VolumeAction
-from core.volumes import BACKUP
+from core.settings.volumes import BACKUP
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.volume_agents import run_database

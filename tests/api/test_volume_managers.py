@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from core.volumes import PLACEMENT
+from core.settings.volumes import PLACEMENT
 from pyswarm.client.errors import ApiError
 from tests.api.test_mixed_versions import daemons
 from tests.support.versions import PROJECT, RELEASE_0_2, Daemon, unpack

@@ -8,7 +8,7 @@ from aiohttp import ClientSession
 from core.clock import SECOND
 from core.model import TaskState
 from core.model.autoscale import AutoscaleStatus, Load
-from manager.watch import History
+from manager.streams.watch import History
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.workloads import WorkloadCollector
 from tests.support.memory_cluster import START, MemoryCluster

@@ -12,7 +12,6 @@ from axe_playwright_python.base import AXE_SCRIPT
 from playwright.async_api import Browser, BrowserContext, Page, Route, expect
 
 from core.errors import Unavailable
-from core.labels import STACK
 from core.model import (
     ContainerSpec,
     EndpointSpec,
@@ -28,8 +27,9 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
-from manager.store import Transaction
-from manager.tasks import is_live
+from core.settings.labels import STACK
+from manager.queries.tasks import is_live
+from manager.state.store import Transaction
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.usage import Usage
 from tests.support.browser import TIMEOUT, Visit, start_browser, visit

@@ -7,7 +7,7 @@ from playwright.async_api import Page, expect
 
 from core.model import ContainerSpec, Service, ServiceSpec, TaskSpec
 from core.model.routes import Route
-from core.routes import route_labels
+from core.settings.routes import route_labels
 from manager.routing.settings import change_router
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page

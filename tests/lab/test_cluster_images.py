@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from core.images import engine_name
+from core.docker.images import engine_name
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.engine_api import EngineApi
 from tests.support.lab import Cluster, end

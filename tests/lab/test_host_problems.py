@@ -13,9 +13,9 @@ from core.ports import DATA_PATH_PORT
 from tests.support.lab import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.namespaces import Hosts, Namespace, run, udp_server
 from tests.support.waiting import wait_for
+from worker.network.host_subnets import host_subnets, overlapping_subnet
 from worker.network.kernel import Kernel
 from worker.network.plan import bridge_name
-from worker.network.routes import host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]

@@ -9,8 +9,7 @@ import pytest
 
 from core.model import NetworkSettings, Subnet
 from tests.support.namespaces import Hosts, Namespace, run
-from worker.network import routes
-from worker.network.routes import diverted, host_routes, host_subnets, overlapping_subnet
+from worker.network.host_subnets import diverted, host_routes, host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork
 
 pytestmark = pytest.mark.lab
@@ -22,7 +21,7 @@ GATEWAY = "via 192.168.55.254"
 @pytest.fixture
 def host(monkeypatch: pytest.MonkeyPatch) -> Iterator[Namespace]:
     """Return a host without DNS servers. Its interface `vpn` has no address."""
-    monkeypatch.setattr(routes, "dns_servers", set)
+    monkeypatch.setattr("worker.network.host_subnets.dns_servers", set)
     with ExitStack() as stack:
         made = Hosts(stack).host(1)
         made.ip("link add vpn up type veth")
@@ -56,7 +55,9 @@ def test_host_needs_its_addresses_links_and_gateways(host: Namespace, command: s
 
 
 def test_host_needs_its_dns_servers(host: Namespace, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(routes, "dns_servers", lambda: set(map(ip_address, ("10.0.0.2", "fd00::53"))))
+    monkeypatch.setattr(
+        "worker.network.host_subnets.dns_servers", lambda: set(map(ip_address, ("10.0.0.2", "fd00::53")))
+    )
     assert host.call(host_subnets) == ("10.0.0.2/32", LINK)
     assert host.call(overlapping_subnet, "10.0.0.0/24") == "10.0.0.2/32"
     assert host.call(overlapping_subnet, "fd00::/64") == "fd00::53/128"

@@ -12,9 +12,9 @@ import pytest
 
 from core.model import NetworkChange, NetworkPeer, NetworkService, NetworkSettings, NetworkUpdate, Subnet
 from tests.support.namespaces import Hosts, Namespace, ask, ask_again, serve, udp_client
+from worker.network.host_subnets import overlapping_subnet
 from worker.network.kernel import Kernel
 from worker.network.plan import bridge_name, mac_address
-from worker.network.routes import overlapping_subnet
 from worker.network.state import Networks, merged
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(120)]

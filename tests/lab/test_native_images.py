@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from core.image_archive import read_archive
+from core.docker.image_archive import read_archive
 from pyswarm.client.deployment.build_or_pull import Lookup, lookup_for
 from pyswarm.client.errors import ApiError
 from tests.support.registry import credentials

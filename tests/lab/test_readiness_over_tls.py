@@ -9,7 +9,7 @@ from aiohttp import web
 
 from core.model import ReadyState, Task, TaskSpec
 from core.model.routes import Route
-from core.routes import route_labels
+from core.settings.routes import route_labels
 from tests.support.acme_leader import serving
 from tests.support.own_certificates import OwnAuthority
 from tests.support.ports import free_port

@@ -2,8 +2,8 @@
 
 from ipaddress import ip_interface
 
-from core.proxy_protocol import router_proxy_port
-from core.routes import HTTP_PORT, ROUTER_NAME
+from core.settings.proxy_protocol import router_proxy_port
+from core.settings.routes import HTTP_PORT, ROUTER_NAME
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab import Cluster
 from tests.support.routes import create_backend, curl, wait_for_status

@@ -34,8 +34,8 @@ from tests.support.engine_node import node_on
 from tests.support.tasks import make_task
 from worker.executor import tmpfs
 from worker.executor.files import TaskFiles, clear
-from worker.payload import expand_payload
-from worker.secrets_and_configs import SecretsAndConfigs
+from worker.executor.payload import expand_payload
+from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError, TemporaryError
 
 pytestmark = pytest.mark.lab

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from core.errors import PyswarmError
-from core.socket_mounts import LABEL
+from core.settings.socket_mounts import LABEL
 from identity.files import Locked
 from pyswarm.client.connection import Client
 from pyswarm.daemon.node.keychain import load_keychain

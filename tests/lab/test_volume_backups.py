@@ -8,7 +8,7 @@ import pytest
 
 from core.model import CopyKind, TaskState
 from core.model.volumes import INCOMING, STANDBY
-from core.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE
+from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE
 from tests.support.backup_node import BackupNode, backup_node_on, is_of_one_moment
 from tests.support.engine import engine
 from tests.support.repositories import start_restic

@@ -12,8 +12,8 @@ from tests.support.clock import ManualClock
 from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
 from tests.support.warp import WarpLoop
-from worker import machine
-from worker.task_manager import TaskManager
+from worker.executor import machine
+from worker.tasks.task_manager import TaskManager
 
 DESIRED = [TaskState.READY, TaskState.RUNNING, TaskState.SHUTDOWN, TaskState.REMOVE]
 

@@ -7,10 +7,10 @@ from math import ceil
 from hypothesis import given
 from hypothesis import strategies as st
 
-from core.autoscale import READY_AFTER, Autoscale, Metric, Target
 from core.model.autoscale import Load
-from manager.autoscaler.decision import Observation, Reading, Window, decide
-from manager.autoscaler.readings import PERIOD
+from core.settings.autoscale import READY_AFTER, Autoscale, Metric, Target
+from manager.workloads.autoscaler.decision import Observation, Reading, Window, decide
+from manager.workloads.autoscaler.readings import PERIOD
 
 _UNREADY = READY_AFTER // PERIOD + 1
 RECORDED = (0, 0.493, 1.024, 1.004, 1.003, 1.003, 1.342, 1.121, 1.006, 1.065, 0.995, 1.017, 0.967, 0.536, 0.007, 0, 0)

@@ -10,7 +10,7 @@ import pytest
 
 from core.host_addresses import PortHolders
 from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateState, VolumeJobKind
-from core.volumes import Policy
+from core.settings.volumes import Policy
 from manager.allocator.ports import PortTable
 from manager.control import secrets_and_configs, services
 from manager.control.releases import planning, progress, steps
@@ -18,7 +18,6 @@ from manager.dispatcher.assignments import NodeSecretsAndConfigs
 from manager.dispatcher.reports import record_statuses
 from manager.orchestrator import (
     global_services,
-    jobs,
     ordered,
     reaper,
     rebalance,
@@ -31,11 +30,12 @@ from manager.orchestrator import (
     versions,
 )
 from manager.orchestrator.rollout import OrderedRollout, Rollout
+from manager.queries.tasks import successor, want
 from manager.scheduler import filters
 from manager.scheduler.node_info import NodeInfo
-from manager.store import Transaction, decode_entry, store, transaction
-from manager.tasks import successor, want
-from manager.volumes import homes, orders, placement, transfers
+from manager.state.store import Transaction, decode_entry, store, transaction
+from manager.storage.volumes import homes, orders, placement, transfers
+from manager.workloads import jobs
 from tests.support import small_cluster
 from tests.support.cluster_sim.disk import Disk
 from tests.support.cluster_sim.release_run import ReleaseSimulation

@@ -8,7 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from core.model import Availability, GenericResource, Node, NodeSpec, NodeState, Plugin, Task, TaskState
-from manager.store import Event, EventKind
+from manager.state.store import Event, EventKind
 from tests.support.naive_scheduler import FAULTY_AFTER, NaiveScheduler
 from tests.support.scheduling import Scheduling, waiting_task
 from tests.support.stage import make_node

@@ -9,9 +9,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from core.codec import decode
 from core.model import ContainerSpec, Secret, SecretReference, SecretSpec, Task, TaskSpec, TaskState, TaskStatus
 from manager.dispatcher.assignments import NodeAssignments
-from manager.store import Store
+from manager.state.store import Store
 from tests.support.leading import make_task
-from worker.secrets_and_configs import SecretsAndConfigs
+from worker.executor.secrets_and_configs import SecretsAndConfigs
 
 TASKS = st.sampled_from(["a", "b", "c", "d"])
 SECRETS = [f"s{number}" for number in range(4)]

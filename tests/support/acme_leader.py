@@ -24,13 +24,13 @@ from core.model import (
     TaskStatus,
 )
 from core.model.certificates import ACME
-from manager.certificates.acme.issuer import AcmeIssuer
-from manager.certificates.issuer import Issued, IssueError
 from manager.control import Control
-from manager.leader import LeaderLoop
-from manager.orchestrator import JobOrchestrator
+from manager.routing.certificates.acme.issuer import AcmeIssuer
+from manager.routing.certificates.issuer import Issued, IssueError
 from manager.routing.settings import change_router, router_of
-from manager.store import Transaction
+from manager.server.leader import LeaderLoop
+from manager.state.store import Transaction
+from manager.workloads.jobs import JobOrchestrator
 from tests.support.one_manager import OneManager
 from tests.support.pebble import Pebble
 from tests.support.ports import free_port

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from core.ids import new_id
 from core.model import Task
-from manager.attachments import AttachmentsServicer
+from manager.networks.attachment_service import AttachmentsServicer
 from pyswarm.daemon.attachments.service import NodeAttachments
 from tests.support.certificates import Issuer
 from tests.support.memory_cluster import MemoryCluster

@@ -4,7 +4,7 @@ import time
 from datetime import datetime
 from typing import Any
 
-from core.volumes import BACKUP
+from core.settings.volumes import BACKUP
 from tests.support.databases import TIMEOUT, Database, create_postgres
 from tests.support.lab import Cluster
 from tests.support.moves import inspect

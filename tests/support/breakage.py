@@ -7,8 +7,8 @@ from typing import Any
 
 from core.clock import SECOND
 from core.model import ContainerStatus, LogLine, Service, Task, TaskState, TaskStatus
-from manager.store import Transaction
-from manager.tasks import is_live
+from manager.queries.tasks import is_live
+from manager.state.store import Transaction
 from proto.streams_pb2 import ContainerFacts, StreamFrame, StreamRequest
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

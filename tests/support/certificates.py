@@ -16,7 +16,7 @@ import proto
 from core.clock import SECOND
 from core.ids import new_id
 from core.model import Role
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from identity.credentials import Credentials

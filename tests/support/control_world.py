@@ -24,8 +24,8 @@ from core.model import (
     TaskStatus,
 )
 from manager.control import Control
-from manager.store import Transaction
-from manager.tasks import iteration_of
+from manager.queries.tasks import iteration_of
+from manager.state.store import Transaction
 from raft import Member
 from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from random import Random
 
-from core import oci
+from core.docker import oci
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host
 from tests.support.lab import HOST_NETWORK, Cluster, ignoring_errors

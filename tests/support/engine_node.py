@@ -20,10 +20,10 @@ from worker.executor.backend import Backend, BackendSettings
 from worker.executor.container_executor import ContainerExecutor
 from worker.executor.docker.backend import DockerBackend
 from worker.executor.files import TaskFiles
+from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.network import Networks
-from worker.reporter import Reporter
-from worker.secrets_and_configs import SecretsAndConfigs
-from worker.worker import Worker
+from worker.tasks.reporter import Reporter
+from worker.tasks.worker import Worker
 
 __all__ = ["SLEEP", "Node", "engine", "make_task", "node", "node_on"]
 

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from core.model import ContainerStatus, LogLine, LogOptions, NodeDescription, Platform, Resources, Task
-from worker.machine import Observed
+from worker.executor.machine import Observed
 from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyError
 
 

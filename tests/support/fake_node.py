@@ -11,11 +11,11 @@ from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.ids import new_id
 from core.model import ImageOrder
 from identity.unlock import parse_unlock_key
-from manager.backup import BlobData, read_copy, write_copy
 from manager.ca import new_cluster
 from manager.control import ControlApi
-from manager.store import View
-from manager.streams import Streams
+from manager.state.backup import BlobData, read_copy, write_copy
+from manager.state.store import View
+from manager.streams.node_streams import Streams
 from pyswarm.daemon.node_api import (
     AlreadyInSwarm,
     Attachments,

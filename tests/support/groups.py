@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from core.model import Service, ServiceSpec, TaskState, UpdateState
-from core.sidecars import SHARES, SIDECAR_OF
+from core.settings.sidecars import SHARES, SIDECAR_OF
 from manager.orchestrator.update_status import state_of
-from manager.tasks import is_live
+from manager.queries.tasks import is_live
 from tests.support.small_cluster import SmallCluster, spec
 
 

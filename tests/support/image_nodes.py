@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from core.images import cluster_reference, ticket_for
+from core.docker.images import cluster_reference, ticket_for
 from core.model import Blob, ImageOrder, ImageOrders, ImageSource, ImageStatus, NodeImages
 from identity.credentials import Credentials
 from tests.support.relays import Relays

@@ -142,7 +142,7 @@ class Cluster:
     def start_daemon_from(self, source: Path, name: str) -> None:
         """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
         package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon"  # moved after 0.2.0
-        if (source / "core").exists() and not (source / "core/releases.py").exists():
+        if (source / "core").exists() and not (source / "core/model/releases.py").exists():
             self._without_releases.add(name)
         start = f"from {package}.launch import detached; detached({DEFAULT_SOCKET!r})"
         self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)

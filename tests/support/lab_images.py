@@ -6,7 +6,7 @@ import tarfile
 from pathlib import Path
 from typing import Any
 
-from core.oci import digest_of
+from core.docker.oci import digest_of
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev.host import Host
 from pyswarm.tools.dev.image import built_from_busybox

@@ -20,10 +20,10 @@ from identity.root import issue
 from manager.ca import new_cluster
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
-from manager.leader import LeaderLoop
-from manager.logbroker import LogBroker
-from manager.replicator import Replicator
-from manager.store import Store
+from manager.server.leader import LeaderLoop
+from manager.state.replicator import Replicator
+from manager.state.store import Store
+from manager.streams.logbroker import LogBroker
 from raft import Leadership, Member
 from tests.support.direct import DirectStream, Message
 from tests.support.fake_executor import FakeExecutor

@@ -25,15 +25,15 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from identity.credentials import Credentials
 from manager.ca import authorize
 from manager.dispatcher import Dispatcher, DispatcherServicer
-from manager.logbroker import LogBroker
-from manager.logbroker.subscription import Timeouts
-from manager.store import Transaction, encode_entry
+from manager.state.store import Transaction, encode_entry
+from manager.streams.logbroker import LogBroker
+from manager.streams.logbroker.subscription import Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub, add_DispatcherServicer_to_server
 from raft import Leadership, Member

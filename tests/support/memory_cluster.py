@@ -36,25 +36,25 @@ from core.model import (
     TaskStatus,
 )
 from core.model.traffic import NO_REPORTS
-from core.volumes import SHORTEST_INTERVAL
+from core.settings.volumes import SHORTEST_INTERVAL
 from identity.certificates import root_fingerprint
-from manager.autoscaler.controller import Autoscaler
 from manager.ca import signing
 from manager.control import Control
 from manager.control.releases.controller import LEADER_GRACE, ReleaseSupervisor
-from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.images.holders import copying
 from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
-from manager.ingress_network import create_ingress_network
-from manager.orchestrator import CanarySupervisor
-from manager.orchestrator.cron import CronScheduler
-from manager.orchestrator.leases import Leases
-from manager.orchestrator.volume_keeper import VolumeKeeper
-from manager.replicator import Replicator
+from manager.queries.ingress_network import create_ingress_network
+from manager.routing.canary import CanarySupervisor
 from manager.routing.traffic import ServiceTraffic
-from manager.store import Commit, Event, Store, Transaction, encode_entry
+from manager.state.controller_runner import ControllerRunner
+from manager.state.replicator import Replicator
+from manager.state.store import Commit, Event, Store, Transaction, encode_entry
+from manager.storage.volumes.keeper import VolumeKeeper
+from manager.workloads.autoscaler.controller import Autoscaler
+from manager.workloads.cron import CronScheduler
+from manager.workloads.one_offs import Leases
 from raft import Member
 from tests.support.clock import ManualClock
 from tests.support.one_manager import LoneConsensus
@@ -263,7 +263,7 @@ class _Settling(LoneConsensus):
 
 
 class InstantAgents:
-    """Implements `manager.orchestrator.controller.Controller`. Updates tasks and nodes at once, in place of agents."""
+    """Implements `manager.state.controller_runner.Controller`. Updates tasks and nodes at once, in place of agents."""
 
     def __init__(self) -> None:
         self.away: set[str] = set()

@@ -5,7 +5,7 @@ from functools import partial
 
 from core.clock import SECOND
 from core.model import AutoscaleStep, ContainerSpec, Service, ServiceMode, ServiceSpec, Task, TaskSpec, TaskState
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.memory_cluster import InstantAgents, MemoryCluster
 
 TASK = TaskSpec(ContainerSpec(image="busybox"))

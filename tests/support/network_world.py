@@ -21,8 +21,8 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.distribution.network_state import Effect, NetworkTable, NodeNetworks
-from manager.store import KINDS, Kind, Store
+from manager.networks.network_state import Effect, NetworkTable, NodeNetworks
+from manager.state.store import KINDS, Kind, Store
 
 OVERLAY = NodeDescription("host", network_features=("overlay",))
 BACK = Network("back", spec=NetworkSpec("back"), vni=4096, subnets=(Subnet("10.0.1.0/24", "10.0.1.1"),))

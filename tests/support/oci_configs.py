@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from core.model import ContainerSpec, RunOptions, Task, TaskSpec
-from core.run_options import host_devices
+from core.settings.run_options import host_devices
 from worker.executor.native.confinement.build import default_seccomp
 from worker.executor.native.confinement.config import oci_config
 from worker.executor.native.confinement.facts import DeviceNode, Found, Host, Place, Source

@@ -7,8 +7,8 @@ from core.errors import NotLeader, ResourceExhausted
 from core.ids import new_id
 from core.model import Cluster, Node, NodeSpec, Role
 from manager.ca import new_cluster
-from manager.replicator import Replicator
-from manager.store import Store, Transaction
+from manager.state.replicator import Replicator
+from manager.state.store import Store, Transaction
 from raft import MAX_COMMAND, Leadership, Member
 
 

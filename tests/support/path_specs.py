@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.model import Mount, MountType, Placement, ServiceMode, ServiceSpec
-from core.paths import PREFIX
+from core.settings.paths import PREFIX
 from tests.support.small_cluster import spec
 
 PROJECT = "project,create,node=b"

@@ -7,8 +7,8 @@ from typing import Any
 
 import aiohttp
 
-from core import oci
-from core.images import cluster_reference
+from core.docker import oci
+from core.docker.images import cluster_reference
 
 IMAGES, BLOBS = "http://node/pyswarm/images", "http://node/pyswarm/blobs"
 

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from core.oci import LAYER, MANIFEST, Descriptor, architecture_name, canonical_json, descriptor, digest_of
-from core.oci import index_of as index_document
-from core.oci import manifest_of as manifest_document
+from core.docker.oci import LAYER, MANIFEST, Descriptor, architecture_name, canonical_json, descriptor, digest_of
+from core.docker.oci import index_of as index_document
+from core.docker.oci import manifest_of as manifest_document
 from tests.support.lab import accepts
 from tests.support.registry import registry_command
 from tests.support.waiting import wait_for

@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 from core.clock import SECOND
-from core.labels import STACK
 from core.model import (
     DependencyCondition,
     Release,
@@ -25,9 +24,10 @@ from core.model import (
     UpdateOrder,
     WantedService,
 )
-from core.releases import ACTIVE, Revert
+from core.settings.labels import STACK
+from core.settings.releases import ACTIVE, Revert
 from manager.control.releases import submission
-from manager.store import Change, EventKind
+from manager.state.store import Change, EventKind
 from tests.support.small_cluster import SmallCluster, spec
 
 SAFE_UPDATE = UpdateConfig(monitor=20 * SECOND, order=UpdateOrder.START_FIRST)

@@ -13,7 +13,7 @@ from core.ids import new_id
 from core.model import ContainerStatus, Role, Task, TaskState, TaskStatus
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
-from manager.streams import Streams
+from manager.streams.node_streams import Streams
 from proto.streams_pb2 import StreamInvitation
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
 from pyswarm.daemon.node_api import InitRequest

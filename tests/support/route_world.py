@@ -25,7 +25,7 @@ from core.model import (
     TaskStatus,
 )
 from core.model.routes import Route
-from core.routes import ROUTER_NAME, ROUTER_RUNTIME, route_labels
+from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, route_labels
 from tests.support.control_world import ControlWorld, ingress, make_spec
 from tests.support.explaining import put
 

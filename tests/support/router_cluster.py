@@ -6,10 +6,10 @@ from typing import Any, Self
 from core.levels import LEVEL
 from core.model import EndpointSpec, PortConfig, Role, Service, ServiceSpec
 from core.model.routes import Route
-from core.routes import route_labels
-from manager.control.router import update_router
-from manager.ingress_network import create_ingress_network
+from core.settings.routes import route_labels
+from manager.queries.ingress_network import create_ingress_network
 from manager.routing.image import IMAGE_NAME, Build, default_image, set_default_image
+from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of, router_service
 from tests.support.small_cluster import SmallCluster, spec
 from tests.support.stage import make_node

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from core.labels import STACK
 from core.model import (
     Certificate,
     CertificateSpec,
@@ -23,8 +22,9 @@ from core.model import (
     TaskState,
 )
 from core.model.routes import Route
-from core.routes import ROUTER_RUNTIME, route_labels
-from manager.store import Transaction
+from core.settings.labels import STACK
+from core.settings.routes import ROUTER_RUNTIME, route_labels
+from manager.state.store import Transaction
 from tests.support.leading import make_task
 
 INGRESS = Network("ing", spec=NetworkSpec("ingress", ingress=True), vni=4098, subnets=(Subnet("10.255.0.0/16"),))

@@ -6,7 +6,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from core.errors import PyswarmError
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.router import read_router, update_router
 from pyswarm.tools.dev import OWN_FOLDER, Host

@@ -28,14 +28,14 @@ from core.model import (
     UpdateOrder,
 )
 from core.model.traffic import NO_REPORTS
-from manager.autoscaler.readings import Readings
 from manager.control import services
 from manager.control.releases.controller import ReleaseSupervisor
-from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.dispatcher.reports import record_statuses
 from manager.routing.traffic import ServiceTraffic
-from manager.store import Change, Commit, Event, Store, Transaction, encode_entry
+from manager.state.controller_runner import ControllerRunner
+from manager.state.store import Change, Commit, Event, Store, Transaction, encode_entry
+from manager.workloads.autoscaler.readings import Readings
 from tests.support.stage import make_node
 
 T = TypeVar("T")

@@ -19,8 +19,8 @@ from core.model import (
     StoreObject,
     Task,
 )
-from manager.orchestrator.controller import Controller
-from manager.store import Kind, Store
+from manager.state.controller_runner import Controller
+from manager.state.store import Kind, Store
 
 T = TypeVar("T", bound=StoreObject)
 

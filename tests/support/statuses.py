@@ -24,7 +24,7 @@ from core.model import (
     UpdateStatus,
 )
 from manager.diagnosis import status_of
-from manager.store import Store
+from manager.state.store import Store
 from pyswarm.daemon.wire.explanation import show_status
 
 Json = Any

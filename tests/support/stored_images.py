@@ -1,11 +1,11 @@
 """Stores descriptions of images in a cluster in memory, in place of pushes and of holders' reports."""
 
-from core import oci
+from core.docker import oci
 from core.model import Blob, Image, ImageSpec, ImageStatus, Platform
 from manager.images import catalog
 from manager.images.holders import copying
 from manager.images.orders import record_status
-from manager.store import Transaction
+from manager.state.store import Transaction
 
 
 def image_spec(name: str, build: object, labels: dict[str, str] | None = None, architecture: str = "") -> ImageSpec:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 
 from core.model import Task, TaskState
-from manager.autoscaler.readings import PERIOD, NodeReport, TaskLoad
+from manager.workloads.autoscaler.readings import PERIOD, NodeReport, TaskLoad
 from tests.support.small_cluster import SmallCluster
 
 

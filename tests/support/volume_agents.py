@@ -25,8 +25,8 @@ from core.model import (
     VolumeJobKind,
     VolumeJobStatus,
 )
-from core.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
-from manager.volumes.orders import orders_for
+from core.settings.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
+from manager.storage.volumes.orders import orders_for
 from tests.support.memory_cluster import MemoryCluster
 
 MIB = 1 << 20

@@ -24,9 +24,9 @@ from core.model import (
     VolumeJobStatus,
     VolumeOptions,
 )
-from core.volumes import BACKUP_CHECKS, HOMES, PREFIX, RESTIC, RSYNC
-from manager.volumes import commands, problems
-from manager.volumes.orders import orders_for
+from core.settings.volumes import BACKUP_CHECKS, HOMES, PREFIX, RESTIC, RSYNC
+from manager.storage.volumes import commands, problems
+from manager.storage.volumes.orders import orders_for
 from tests.support.small_cluster import SmallCluster, spec
 from tests.support.stage import make_node
 

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from core.engine_needs import engine_needs
 from core.model import (
     BindOptions,
     ContainerSpec,
@@ -25,6 +24,7 @@ from core.model import (
     Ulimit,
     VolumeOptions,
 )
+from core.settings.engine_needs import engine_needs
 from tests.support.oci_configs import config_of, task_with
 
 ROOT = Path(__file__).parents[2]

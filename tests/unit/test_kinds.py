@@ -25,10 +25,10 @@ from core.model import (
     Volume,
 )
 from manager.control.kinds import CONTROLLED
-from manager.store import STORED
-from manager.store.level import level_for
+from manager.state.store import STORED
+from manager.state.store.level import level_for
 from proto import level_pb2, store_pb2
-from pyswarm.daemon.api import routes
+from pyswarm.daemon.api import endpoints
 from pyswarm.daemon.api.handlers import objects
 from pyswarm.daemon.wire.kinds import SHOWN
 
@@ -42,7 +42,7 @@ def missing_parts(kind: Any) -> Iterator[str]:
     if getattr(core.model, kind.__name__, None) is not kind:
         yield "core/model/__init__.py"
     if kind not in STORED:
-        yield "manager/store/kinds.py"
+        yield "manager/state/store/kinds.py"
         return
     key = STORED[kind].key
     for message in (store_pb2.Change, store_pb2.StoreSnapshotRecord):
@@ -58,11 +58,11 @@ def missing_parts(kind: Any) -> Iterator[str]:
     if kind not in CONTROLLED or (is_generic and CONTROLLED[kind].writes is None):
         yield "manager/control/kinds.py"
     if is_generic and STORED[kind].name is None:
-        yield "manager/store/kinds.py"
+        yield "manager/state/store/kinds.py"
     if kind not in WITHOUT_EVENTS and (kind not in SHOWN or (is_generic and SHOWN[kind].codec is None)):
         yield "pyswarm/daemon/wire/kinds.py"
     if is_generic and not _has_routes(kind):
-        yield "pyswarm/daemon/api/routes.py"
+        yield "pyswarm/daemon/api/endpoints.py"
 
 
 def _stored_spec(kind: Any) -> set[str]:
@@ -71,8 +71,10 @@ def _stored_spec(kind: Any) -> set[str]:
 
 
 def _has_routes(kind: Any) -> bool:
-    served = {(method, path) for method, path, _ in routes.ROUTES}
-    lists = [path for _, path, handler in routes.ROUTES if kind in objects.of and handler == objects.of[kind].list_all]
+    served = {(method, path) for method, path, _ in endpoints.ROUTES}
+    lists = [
+        path for _, path, handler in endpoints.ROUTES if kind in objects.of and handler == objects.of[kind].list_all
+    ]
     return any(
         {("GET", f"{path}/{{ref}}"), ("POST", f"{path}/create"), ("DELETE", f"{path}/{{ref}}")} <= served
         for path in lists
@@ -98,7 +100,7 @@ def test_tables_and_messages_have_no_other_kinds() -> None:
 @pytest.mark.parametrize(
     ("table", "file"),
     [
-        (STORED, "manager/store/kinds.py"),
+        (STORED, "manager/state/store/kinds.py"),
         (CONTROLLED, "manager/control/kinds.py"),
         (SHOWN, "pyswarm/daemon/wire/kinds.py"),
     ],
@@ -109,6 +111,6 @@ def test_missing_entry_is_detected(monkeypatch: pytest.MonkeyPatch, table: dict[
 
 
 def test_missing_route_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    others = [route for route in routes.ROUTES if route[2] != objects.of[BackupTarget].remove]
-    monkeypatch.setattr(routes, "ROUTES", others)
-    assert list(missing_parts(BackupTarget)) == ["pyswarm/daemon/api/routes.py"]
+    others = [route for route in endpoints.ROUTES if route[2] != objects.of[BackupTarget].remove]
+    monkeypatch.setattr(endpoints, "ROUTES", others)
+    assert list(missing_parts(BackupTarget)) == ["pyswarm/daemon/api/endpoints.py"]

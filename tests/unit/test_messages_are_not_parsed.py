@@ -20,7 +20,7 @@ ALLOWED = {
     "manager/orchestrator/start_conditions.py": _STORED,
     "manager/orchestrator/update_status.py": _STORED,
     "manager/scheduler/advice.py": _STORED,
-    "manager/volumes/problems.py": _STORED,
+    "manager/storage/volumes/problems.py": _STORED,
     "pyswarm/cli/cluster/swarm.py": "Docker's `info` has only texts for the progress of a join",
     "pyswarm/client/compose/repeats.py": _LAYOUT,
     "pyswarm/client/deployment/build_or_pull.py": _FOREIGN,

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from core import canary, proxy_protocol, ready, routes, socket_mounts, volumes
+from core.settings import canary, proxy_protocol, ready, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
 from pyswarm.client.inputs.workloads import FAMILIES
 from scripts.reference import compose

@@ -8,7 +8,7 @@ import grimp
 import pytest
 from structlog.testing import capture_logs
 
-from manager.certificates.acme.libraries import MODULES as ACME_MODULES
+from manager.routing.certificates.acme.libraries import MODULES as ACME_MODULES
 from pyswarm.daemon import main as daemon
 from tests.packaging.wheel_contents import PACKAGES
 
@@ -64,7 +64,7 @@ def test_daemon_loads_all_remaining_modules_later_except_those_of_acme() -> None
         assert package not in loaded.stdout.split()
     used = {"pyswarm.daemon.main"}
     used |= {module for user in used for module in imports.find_upstream_modules(user)}
-    assert {"manager.recovery", "pyswarm.daemon.api.handlers.volumes"} <= used
+    assert {"manager.server.recovery", "pyswarm.daemon.api.handlers.volumes"} <= used
     assert used - set(loaded.stdout.split()) == set(ACME_MODULES)
     assert not {"acme", "dns", "requests"} & set(loaded.stdout.split())
 

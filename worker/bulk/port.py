@@ -8,9 +8,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from core import bulk
 from core.errors import Unavailable
 from core.ports import RELAY_PORT
+from core.transport import bulk
 from identity.credentials import Credentials
 from worker.bulk import children
 from worker.bulk.messages import Message

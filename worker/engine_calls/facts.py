@@ -8,16 +8,16 @@ from typing import Any
 from urllib.parse import quote
 
 from core.clock import SECOND
+from core.docker.images import engine_name
 from core.errors import NotFound, Unavailable
-from core.images import engine_name
 from core.model import Protocol, Task
-from core.routes import valid_routes
-from core.streams import Stream
+from core.settings.routes import valid_routes
+from core.transport.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
 from worker.engine_calls.local_engine import EngineGone, LocalEngine
 from worker.executor.docker.health import decisive_check
 from worker.listeners import listeners_of
-from worker.task_manager import TaskManager
+from worker.tasks.task_manager import TaskManager
 
 _MAX_SOCKETS = 1_000
 """The maximum number of sockets in a response, besides those on the task's target ports."""

@@ -9,10 +9,10 @@ import aiohttp
 import psutil
 
 from core.errors import NotFound, PyswarmError, Unavailable
-from core.hijack import Connection, take_over
 from core.model import ContainerStatus
-from core.one_offs import is_one_off
-from core.streams import MAX_DATA, Stream
+from core.settings.one_offs import is_one_off
+from core.transport.hijack import Connection, take_over
+from core.transport.streams import MAX_DATA, Stream
 from proto.streams_pb2 import EngineCall, EngineResponse, ExecExit, Header, StreamFrame, TerminalSize
 from worker.engine_calls.allowed import path_of
 from worker.engine_calls.cleanup import Cleanup
@@ -21,7 +21,7 @@ from worker.engine_calls.late_size import SIZE_AT_START, with_size
 from worker.engine_calls.local_engine import EngineGone, LocalEngine
 from worker.engine_calls.network_names import NetworkNames
 from worker.network.state import KnownNetwork
-from worker.task_manager import TaskManager
+from worker.tasks.task_manager import TaskManager
 
 _FIRST_CHECK, _LAST_CHECK = 0.01, 1.0
 """When a command's output has ended, the node checks repeatedly whether the command has ended too. These are

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from typing import Protocol
 
 from core.model import LogLine, LogOptions, NodeDescription, Readiness, Task
-from worker.machine import Observed
+from worker.executor.machine import Observed
 
 
 class Controller(Protocol):

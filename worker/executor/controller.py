@@ -10,27 +10,27 @@ from pathlib import Path
 from typing import Any
 
 from core.clock import SECOND
-from core.defaults import grace_period
-from core.images import engine_name
+from core.docker.images import engine_name
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
-from core.one_offs import is_one_off
-from core.ready import valid_settings
-from core.routes import is_router
-from core.sidecars import IPC
+from core.settings.defaults import grace_period
+from core.settings.one_offs import is_one_off
+from core.settings.ready import valid_settings
+from core.settings.routes import is_router
+from core.settings.sidecars import IPC
 from core.units import format_duration
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.backend import Backend
 from worker.executor.containers import Container, ContainerGone, MainContainer, NewContainer, NoImage, StartError
 from worker.executor.files import TaskFiles
 from worker.executor.hooks import HookError, Hooks
+from worker.executor.machine import Observed
 from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.templates import Templates
-from worker.machine import Observed
 from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy

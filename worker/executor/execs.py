@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import NamedTuple, Protocol
 
-from core.log_frames import STDERR
+from core.docker.log_frames import STDERR
 from core.model import Hook
 from worker.task_errors import TaskError
 
@@ -34,7 +34,7 @@ class Execs(Protocol):
         ...
 
     def start(self, exec_id: str) -> AsyncGenerator[tuple[int, bytes], None]:
-        """Start the command, and yield its output until its end, as pairs of a stream of `core.log_frames` and data.
+        """Start the command, and yield its output until its end, as pairs of a stream (see `log_frames`) and data.
 
         A command starts at most once, also across restarts of the daemon. It continues if the caller stops reading.
         """

@@ -18,7 +18,7 @@ from core.logs import logger
 from core.model import FileTarget, Mount, MountType, SecretOrConfig, SecretOrConfigKey, Task
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, target_of
 from worker.executor import tmpfs
-from worker.secrets_and_configs import SecretsAndConfigs
+from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 
 T = TypeVar("T")

@@ -3,8 +3,8 @@
 from datetime import UTC, datetime
 
 from core.clock import SECOND
-from core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE, STACK
 from core.model import PortConfig, PublishMode, Task
+from core.settings.labels import COMPOSE_PROJECT, COMPOSE_SERVICE, STACK
 
 CLUSTER_LABEL = "io.pyswarm.cluster"
 NODE_LABEL = "io.pyswarm.node"

@@ -1,8 +1,8 @@
 """Decides when a node pulls the image of a task."""
 
-from core.images import is_cluster_image
+from core.docker.images import is_cluster_image
 from core.model import ContainerSpec
-from core.run_options import NEVER, pull_interval
+from core.settings.run_options import NEVER, pull_interval
 
 
 class PullPolicy:

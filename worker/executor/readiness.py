@@ -10,11 +10,11 @@ from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
 
-from core import ready
 from core.errors import FailedPrecondition
 from core.model import Peers, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
-from core.routes import H2C, HTTPS, OFF, valid_routes
+from core.settings import ready
+from core.settings.routes import H2C, HTTPS, OFF, valid_routes
 from worker.listeners import listeners_of
 from worker.network.namespace import call_inside
 

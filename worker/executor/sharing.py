@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import PurePath
 
 from core.model import ContainerSpec, Mount, RunOptions, Task
-from core.sidecars import NETWORK, PID, VOLUMES, VOLUMES_READ_ONLY
+from core.settings.sidecars import NETWORK, PID, VOLUMES, VOLUMES_READ_ONLY
 from worker.executor.containers import NewContainer
 
 SHAREABLE = "shareable"

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from core.errors import Unavailable
 from core.model import Mount, MountType, RestartCondition, Task
-from core.socket_mounts import ENGINE, LABEL, normal_path, wants_engine
+from core.settings.socket_mounts import ENGINE, LABEL, normal_path, wants_engine
 from worker.task_errors import TaskError, UnhealthyError
 
 _EVERY_USER = 0o666

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from core.gotemplate import TemplateError
 from core.model import NodeDescription, SecretOrConfig, SecretOrConfigKey, Task
-from core.task_template import expand, has_templates
-from worker.payload import expand_payload
+from core.settings.task_template import expand, has_templates
+from worker.executor.payload import expand_payload
 from worker.task_errors import TaskError
 
 

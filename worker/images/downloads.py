@@ -8,11 +8,11 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from core.docker.image_archive import read_archive
+from core.docker.image_cache import cache_name
+from core.docker.images import MAX_MANIFEST, cluster_reference, engine_name
+from core.docker.oci import digest_of
 from core.errors import Unavailable
-from core.image_archive import read_archive
-from core.image_cache import cache_name
-from core.images import MAX_MANIFEST, cluster_reference, engine_name
-from core.oci import digest_of
 from worker.images.local import LocalImage, LocalImages
 from worker.images.store import BlobStore
 from worker.images.synced_layers import SyncedLayers
@@ -22,7 +22,7 @@ ACCESS_TIMEOUT = 30.0
 
 
 class Downloads:
-    """Implements `manager.dispatcher.image_downloads.Downloader`."""
+    """Implements `manager.images.downloads.Downloader`."""
 
     def __init__(self, node_id: str, images: LocalImages, layers: SyncedLayers, store: BlobStore) -> None:
         self._layers = layers

@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
+from core.docker.images import split_reference
 from core.errors import PyswarmError, Unavailable
-from core.images import split_reference
 from core.model import Blob, ImageOrder
 from core.ports import IMAGE_PORTS
 from worker.images.fetcher import Fetcher

@@ -1,7 +1,7 @@
 """The cluster's images in the store of the executor's backend, which is called the engine here.
 
-The engine knows each by `core.images.engine_name`. So a container's image does not depend on the endpoint's port, and
-has the same name in the classic and the containerd image store.
+The engine knows each by `core.docker.images.engine_name`. So a container's image does not depend on the endpoint's
+port, and has the same name in the classic and the containerd image store.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 from weakref import WeakValueDictionary
 
-from core.images import engine_name, is_cluster_image
+from core.docker.images import engine_name, is_cluster_image
 from core.logs import logger
 from core.model import ImageOrder
 from worker.images.endpoint import Endpoint, Pull

@@ -46,5 +46,5 @@ class LocalImages(Protocol):
         ...
 
     def save(self, image: str) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
-        """Yield the image's archive, in a format that `core.image_archive` reads."""
+        """Yield the image's archive, in a format that `core.docker.image_archive` reads."""
         ...

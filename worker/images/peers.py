@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import lru_cache
 
+from core.docker.images import ticket_for
 from core.errors import InvalidArgument, NotFound, PermissionDenied, PyswarmError, ResourceExhausted, Unavailable
-from core.images import ticket_for
 from core.logs import logger
 from core.model import Blob, ImageOrder, ImageSource
 from identity.credentials import Credentials

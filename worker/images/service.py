@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 
+from core.docker.images import engine_name, is_cluster_image, without_tag
 from core.errors import NotFound, PyswarmError
 from core.faults import keep_running
-from core.images import engine_name, is_cluster_image, without_tag
 from core.logs import logger
 from core.model import ImageOrder, ImageOrders, NodeImages
 from identity.credentials import Credentials

@@ -12,9 +12,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self
 
+from core.docker.images import is_digest
 from core.errors import InvalidArgument, NotFound, ResourceExhausted, Unavailable
 from core.files import make_private_folder, move_file, write_all
-from core.images import is_digest
 from core.logs import logger
 
 CHUNK = 1024 * 1024

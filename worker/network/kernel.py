@@ -20,10 +20,10 @@ from worker.network.engine_firewall import EngineFirewall
 from worker.network.fast_path import FAST_PATH, fast_path_table
 from worker.network.firewall_requirements import for_published, of_networks, unmet
 from worker.network.firewalls import firewalls, published_ports
+from worker.network.host_subnets import diverted
 from worker.network.links import Links, adapt_ports
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_LINK, EMPTY, NodeLink, bridge_name, plan, short
 from worker.network.probe import prepare, small_mtu, wrong_settings
-from worker.network.routes import diverted
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.stale_connections import stale_connection_filter
 from worker.network.state import Networks

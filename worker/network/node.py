@@ -16,7 +16,7 @@ from core.logs import logger
 from core.model import DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.network import PROBES
 from core.model.status import NodeReport
-from core.routes import is_router, valid_routes
+from core.settings.routes import is_router, valid_routes
 from worker.database import Database
 from worker.network import Attachment, Standalone
 from worker.network.attachments import attachments_of
@@ -26,10 +26,10 @@ from worker.network.dns.resolvers import container_defaults
 from worker.network.engine import Bridges, OwnBridges
 from worker.network.engine_firewall import GRACE
 from worker.network.events import LinkEvents
+from worker.network.host_subnets import host_routes, host_subnets
 from worker.network.kernel import Kernel
 from worker.network.neighbours import raise_neighbour_limits
 from worker.network.probe import PUBLISHED_PORTS
-from worker.network.routes import host_routes, host_subnets
 from worker.network.setup import HostSetup, OnIngress, remove_all
 from worker.network.state import KnownNetwork, merged
 from worker.network.storage import load, save

@@ -10,11 +10,11 @@ from core.model.ingress import IngressNetwork
 from core.model.network import describe_overlap
 from worker.network.dns.publisher import NamePublisher
 from worker.network.engine import Bridges
+from worker.network.host_subnets import overlapping_subnet
 from worker.network.kernel import Kernel, interfaces, own_link
 from worker.network.links import remove_bridges
 from worker.network.plan import bridge_name, device_name, ingress_network
 from worker.network.probe import IPV6, features
-from worker.network.routes import overlapping_subnet
 from worker.network.state import KnownNetwork, Networks
 from worker.task_errors import TaskError, TemporaryError
 

@@ -6,7 +6,7 @@ import tarfile
 from pathlib import Path
 from typing import IO
 
-from core.project_files import MAX_BYTES, MAX_ENTRIES, MAX_NAME, ROOT
+from core.docker.project_files import MAX_BYTES, MAX_ENTRIES, MAX_NAME, ROOT
 from core.units import format_size
 from worker.task_errors import TaskError
 

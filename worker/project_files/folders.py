@@ -14,8 +14,8 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from core.docker.project_files import ROOT, USUAL_USER
 from core.files import make_private_folder, move_file, sync_folder
-from core.project_files import ROOT, USUAL_USER
 from worker.project_files.syscalls import sync_filesystem
 
 Unpack = Callable[[Path], None]

@@ -10,12 +10,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from core.docker.images import split_reference
+from core.docker.project_files import ROOT
 from core.errors import PyswarmError
 from core.ids import is_id
-from core.images import split_reference
 from core.logs import logger
 from core.model import Mount, MountType, Task
-from core.project_files import ROOT
 from worker.images.store import BlobStore
 from worker.project_files.archive import unpack
 from worker.project_files.folders import Folders

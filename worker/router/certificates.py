@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
 from core.model.routing import RouterState
-from core.routes import is_wildcard, wildcard_of
+from core.settings.routes import is_wildcard, wildcard_of
 from worker.router.config import CERTIFICATE_LIST, CONFIG_FOLDER, MAX_COMMAND, joined
 from worker.router.layout import HOST, digest
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from core.model.routing import RouterSettings
-from core.routes import CHALLENGE_PATH, H2C, HTTPS
+from core.settings.routes import CHALLENGE_PATH, H2C, HTTPS
 from worker.router.layout import Layout, Server, networks_of
 
 CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"

@@ -4,8 +4,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from core.model import HealthCheck, Mount, MountType, Privileges, Task
-from core.proxy_protocol import router_proxy_port
-from core.routes import HTTP_PORT, HTTPS_PORT
+from core.settings.proxy_protocol import router_proxy_port
+from core.settings.routes import HTTP_PORT, HTTPS_PORT
 from worker.router import config
 
 USER = 65529

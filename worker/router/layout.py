@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 from core.model.routes import Route
 from core.model.routing import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
-from core.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
+from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
 from core.words import shortened
 
 HOST = re.compile(r"(?:\*\.)?[a-z0-9][a-z0-9.-]{0,252}")

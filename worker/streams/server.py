@@ -9,7 +9,7 @@ import grpc
 
 from core.errors import FailedPrecondition, Internal, PyswarmError, Unavailable
 from core.logs import logger
-from core.streams import Stream
+from core.transport.streams import Stream
 from proto.streams_pb2 import StreamFrame, StreamInvitation, StreamRequest, StreamTicket
 from proto.streams_pb2_grpc import StreamsStub
 from worker.link import OpenChannel

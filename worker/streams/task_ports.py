@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 
-from core.duplex import run_together
 from core.errors import FailedPrecondition, NotFound, Unavailable
-from core.streams import MAX_DATA, Stream
+from core.transport.duplex import run_together
+from core.transport.streams import MAX_DATA, Stream
 from proto.streams_pb2 import PortConnection, StreamFrame
 from worker.executor import Controller
 from worker.listeners import addresses_for, listeners_of

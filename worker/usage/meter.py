@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from core.model import Resources, Task, TaskState
 from worker.executor.sharing import has_own_network
-from worker.task_manager import TaskManager
+from worker.tasks.task_manager import TaskManager
 from worker.usage.reader import CounterReader, RunningContainer, read_machine
 from worker.usage.sample import Machine, Sample, TaskCounters
 

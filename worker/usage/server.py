@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from core.clock import SECOND
 from core.model import Task
-from core.streams import Stream
+from core.transport.streams import Stream
 from proto.streams_pb2 import StreamFrame
 from proto.usage_pb2 import UsageRequest
 from worker.usage.meter import Meter

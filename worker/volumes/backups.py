@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from core import volumes
 from core.linux.filesystems import is_on_network
 from core.logs import logger
 from core.model.volumes import INCOMING, LATEST, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.settings import volumes
+from core.settings.volumes import BackupMode, Settings
 from core.text import printable
-from core.volumes import BackupMode, Settings
 from worker.volumes import local_copy, trees
 from worker.volumes.engine import Pauses, RunningContainer
 from worker.volumes.interfaces import Report, Storage, VolumeError

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 from core.clock import SECOND
 from core.files import make_private_folder, replace_private_file, sync_folder
 from core.model import CopyKind
-from core.volumes import is_name
+from core.settings.volumes import is_name
 from worker.volumes.engine import VolumesFolder
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import Copy, Marker

@@ -26,7 +26,7 @@ class VolumesFolder(NamedTuple):
 class EngineVolume(NamedTuple):
     name: str
     options: str = ""
-    """The result of `core.volumes.options_digest`."""
+    """The result of `core.settings.volumes.options_digest`."""
     is_local: bool = True
     """Whether the volume has a folder in the `VolumesFolder`. Volumes of plugins have none."""
 

@@ -14,7 +14,7 @@ from core.files import make_private_folder, replace_private_file, sync_folder
 from core.linux.boot import boot_id
 from core.logs import logger
 from core.model import MountType, Task, VolumeOptions
-from core.volumes import is_name
+from core.settings.volumes import is_name
 from worker.notices import record_repair
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import EngineUnavailable, VolumeEngine

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from core import volumes
 from core.model import CopyKind, VolumeJob, VolumeJobKind
+from core.settings import volumes
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes import local_copy, rsync, trees
 from worker.volumes.engine import Pauses

@@ -4,6 +4,8 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
 
 from core.clock import Clock
 from core.faults import keep_all_running
@@ -12,9 +14,11 @@ from core.model import (
     LocalState,
     LocalVolume,
     NodeVolumes,
+    VolumeCopy,
     VolumeHome,
     VolumeJob,
     VolumeJobKind,
+    VolumeJobStatus,
     VolumeOrders,
 )
 from core.model.volumes import INCOMING
@@ -23,7 +27,6 @@ from worker.volumes.disk import Content, Disk
 from worker.volumes.engine import EngineUnavailable
 from worker.volumes.interfaces import RunJob, VolumeError
 from worker.volumes.jobs import Jobs
-from worker.volumes.report import MAX_VOLUMES, report_of
 from worker.volumes.rules import Marker, Step
 from worker.volumes.sizes import Sizes
 from worker.volumes.storage import Inventory, LocalStorage
@@ -38,6 +41,8 @@ _WAIT_PERIOD = 0.5
 Send = Callable[[NodeVolumes], None]
 
 log = logger("worker.volumes")
+MAX_VOLUMES = 2000
+"""The most volumes in a report. The managers store each report as a part of the node's object."""
 
 
 class VolumeReconciler:
@@ -276,3 +281,35 @@ class VolumeReconciler:
 
 def _filled_copy(job: VolumeJob) -> str:
     return (job.copy_id or INCOMING) if job.kind in (VolumeJobKind.RECEIVE, VolumeJobKind.RESTORE) else ""
+
+
+def report_of(
+    inventory: Inventory | None,
+    problems: Mapping[str, LocalVolume],
+    size_of: Callable[[Path], int],
+    jobs: tuple[VolumeJobStatus, ...],
+) -> NodeVolumes:
+    """Return the report. `inventory` is None if the engine's folder could never be read."""
+    if inventory is None:
+        return NodeVolumes(tuple(problems.values()), jobs=jobs)
+    disk = inventory.disk
+    volumes = {
+        name: LocalVolume(name, *content.marker, size=size_of(disk.data(name)), options=volume.options)
+        for name, (volume, content) in inventory.volumes.items()
+        if content.exists
+    }
+    for name, problem in problems.items():
+        volumes[name] = replace(volumes[name], error=problem.error) if problem.error and name in volumes else problem
+    ordered = sorted(volumes.values(), key=lambda volume: (not (volume.volume_id or volume.error), volume.name))
+    copies = tuple(
+        VolumeCopy(
+            copy.name,
+            copy.id,
+            copy.kind,
+            size=size_of(disk.copy_data(copy.name, copy.id)),
+            at=copy.at if copy.is_complete else 0,
+            expires_at=copy.expires_at,
+        )
+        for copy in inventory.copies
+    )
+    return NodeVolumes(tuple(ordered[:MAX_VOLUMES]), copies, jobs)

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
-from core import backup_credentials
 from core.errors import InvalidArgument
 from core.model.volumes import LATEST, BackupSnapshot
+from core.settings import backup_credentials
 from worker.programs import DIES_WITH_DAEMON, Program, started
 from worker.volumes import restic_output as output
 from worker.volumes.interfaces import VolumeError

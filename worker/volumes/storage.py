@@ -10,9 +10,9 @@ from typing import NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
 from core.clock import Clock
-from core.images import engine_name
+from core.docker.images import engine_name
 from core.model import CopyKind, VolumeHome, VolumeImage, VolumeJob
-from core.volumes import is_name
+from core.settings.volumes import is_name
 from worker.images import Puller
 from worker.images.local import LocalImages
 from worker.volumes import trees

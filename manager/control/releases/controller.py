@@ -4,12 +4,12 @@ from collections.abc import Sequence
 
 from core.clock import MILLISECOND, SECOND
 from core.ids import IdSource
-from core.labels import STACK
 from core.model import Cluster, Release, Service, Task
-from core.releases import ACTIVE, KEPT_RECORDS
+from core.settings.labels import STACK
+from core.settings.releases import ACTIVE, KEPT_RECORDS
 from manager.control.releases.steps import Routing, advance
-from manager.releases import active_release, last_change, releases_of, restorable, services_of
-from manager.store import PENDING, Event, EventKind, Transaction, View
+from manager.queries.releases import active_release, last_change, releases_of, restorable, services_of
+from manager.state.store import PENDING, Event, EventKind, Transaction, View
 
 LEADER_GRACE = 60 * SECOND
 """A new leader lets no release reach a time limit within this time (ns), because nodes must reconnect first."""
@@ -20,7 +20,7 @@ _PERIOD = SECOND // 2
 
 
 class ReleaseSupervisor:
-    """Implements `manager.orchestrator.Controller`."""
+    """Implements `manager.state.controller_runner.Controller`."""
 
     def __init__(self, ids: IdSource, routing: Routing) -> None:
         self._ids = ids

@@ -3,9 +3,9 @@
 from core.model import Service, Task, TaskState
 from manager.orchestrator.restart import may_still_run
 from manager.orchestrator.start_conditions import has_completed
-from manager.releases import services_of
-from manager.store import Transaction, View
-from manager.tasks import is_live, want
+from manager.queries.releases import services_of
+from manager.queries.tasks import is_live, want
+from manager.state.store import Transaction, View
 
 
 def ran_to_completion(view: View, service: Service) -> bool:

@@ -6,10 +6,10 @@ from graphlib import TopologicalSorter
 
 from core.errors import InvalidArgument
 from core.model import ReleasedService, ServiceSpec
-from core.releases import Action
-from core.sidecars import valid_sidecar
+from core.settings.releases import Action
+from core.settings.sidecars import valid_sidecar
 from manager.control.services import port_holders
-from manager.store import View
+from manager.state.store import View
 
 
 def in_order(

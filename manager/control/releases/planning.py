@@ -5,24 +5,23 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.autoscale import with_kept_replicas
-from core.cron import valid_cron
+from core.docker.images import images_of, registry_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
-from core.images import images_of, registry_of
-from core.labels import STACK
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, Service, ServiceSpec
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
-from core.releases import ACTIVE, Action, Revert, State
-from core.sidecars import valid_sidecar
+from core.settings.autoscale import with_kept_replicas
+from core.settings.cron import valid_cron
+from core.settings.labels import STACK
+from core.settings.releases import ACTIVE, Action, Revert, State
+from core.settings.sidecars import valid_sidecar
 from manager.control.networks import with_network_ids
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
-from manager.control.routes import with_route_ports
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.releases import (
+from manager.queries.releases import (
     Specs,
     changed_services,
     count_of,
@@ -35,7 +34,8 @@ from manager.releases import (
     services_of,
     unpacked,
 )
-from manager.store import View
+from manager.routing.route_checks import with_route_ports
+from manager.state.store import View
 
 _WITHOUT_RUN = {Action.CREATE: Action.SKIP, Action.UPDATE: Action.SKIP, Action.RUN: Action.KEEP}
 

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from core.canary import valid_canary
 from core.clock import SECOND
 from core.model import ReadyState, Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, UpdateStatus
 from core.model.traffic import RoutingStatus
-from core.releases import NO_LIMIT, Cause, Progress, Revert, State
-from core.sidecars import valid_sidecar
+from core.settings.canary import valid_canary
+from core.settings.releases import NO_LIMIT, Cause, Progress, Revert, State
+from core.settings.sidecars import valid_sidecar
 from core.units import format_duration
 from manager.control.releases.one_shots import busy_one_shots, is_busy
 from manager.control.services import port_holders
@@ -17,7 +17,7 @@ from manager.diagnosis.remedies import has_failed, reason_of
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
-from manager.releases import (
+from manager.queries.releases import (
     changed_services,
     count_of,
     has_same_settings,
@@ -26,9 +26,9 @@ from manager.releases import (
     services_of,
     unpacked,
 )
-from manager.sidecars import is_sidecar
-from manager.store import PENDING, View
-from manager.tasks import host_of, is_dead, newest
+from manager.queries.sidecars import is_sidecar
+from manager.queries.tasks import host_of, is_dead, newest
+from manager.state.store import PENDING, View
 
 MAX_ATTEMPTS = 3
 """A one-shot service fails its release with this number of failed tasks in a slot."""

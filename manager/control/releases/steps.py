@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.codec import dump
+from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition, PyswarmError
 from core.ids import IdSource
-from core.images import is_cluster_image
 from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec, TaskState
 from core.model.traffic import RoutingStatus
-from core.releases import Action, Cause, Progress, Revert, Spared, State
+from core.settings.releases import Action, Cause, Progress, Revert, Spared, State
 from manager.control.kinds import writes_of
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
@@ -20,10 +20,10 @@ from manager.control.services import add_service, delete_service, restore_spec, 
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.releases import active_release, changed_services, is_first, is_same_spec, services_of, unpacked
-from manager.store import KINDS, PENDING, Transaction, View
-from manager.tasks import is_live, replaces_tasks
-from manager.volumes.binding import exclusive_volumes
+from manager.queries.bindings import exclusive_volumes
+from manager.queries.releases import active_release, changed_services, is_first, is_same_spec, services_of, unpacked
+from manager.queries.tasks import is_live, replaces_tasks
+from manager.state.store import KINDS, PENDING, Transaction, View
 
 PROGRESS_LIMIT = 600 * SECOND
 _MAX_SENT = 64 << 10

@@ -5,10 +5,9 @@ from dataclasses import replace
 from hashlib import sha256
 
 from core.codec import dump
+from core.docker.images import DEFAULT_TAG, is_cluster_image, split_reference
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from core.ids import IdSource
-from core.images import DEFAULT_TAG, is_cluster_image, split_reference
-from core.labels import STACK, STACK_RECORD
 from core.model import (
     Config,
     Endpoint,
@@ -24,20 +23,19 @@ from core.model import (
     SecretOrConfigSpec,
 )
 from core.model.secrets_and_configs import kind_of, noun_of
-from core.releases import Action, Cause, Outcome, Revert, State
+from core.settings.labels import STACK, STACK_RECORD
+from core.settings.releases import Action, Cause, Outcome, Revert, State
 from core.units import format_size
-from manager.certificates.secret_checks import check_new_version, check_own_certificates, uses_of
 from manager.control import secrets_and_configs
 from manager.control.networks import create_network
 from manager.control.references import version_with
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.steps import send
-from manager.control.routes import SpecChange, check_routes
 from manager.control.superseding import supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
-from manager.releases import (
+from manager.queries.releases import (
     active_release,
     changed_services,
     changes_specs,
@@ -46,7 +44,9 @@ from manager.releases import (
     services_of,
     unpacked,
 )
-from manager.store import Transaction
+from manager.routing.certificates.secret_checks import check_new_version, check_own_certificates, uses_of
+from manager.routing.route_checks import SpecChange, check_routes
+from manager.state.store import Transaction
 
 MAX_SIZE = 900 << 10
 """The maximum size of a stored release in bytes. An entry of the Raft log can have 1 MiB."""

@@ -1,11 +1,11 @@
 """Validation of the settings of the cluster and its nodes."""
 
 from core.clock import MILLISECOND, SECOND
+from core.docker.image_cache import OFF, ON
 from core.errors import InvalidArgument
-from core.image_cache import OFF, ON
 from core.model import ClusterSpec, NodeSpec
-from core.releases import KEPT_RECORDS, SAFE, SWARM
-from core.volumes import Policy
+from core.settings.releases import KEPT_RECORDS, SAFE, SWARM
+from core.settings.volumes import Policy
 from manager.control.validation.checks import check_count, check_duration, check_size
 
 MIN_HEARTBEAT = 100 * MILLISECOND

@@ -4,9 +4,9 @@ import json
 import re
 
 from core.clock import MILLISECOND
+from core.docker.images import MAX_LENGTH, is_image_name
 from core.errors import InvalidArgument
 from core.host_addresses import is_ip_address
-from core.images import MAX_LENGTH, is_image_name
 from core.model import ContainerSpec, DNSConfig, HealthCheck, Privileges, Ulimit
 from core.text import has_control_characters
 from manager.control.validation.checks import check_count, check_duration, is_json

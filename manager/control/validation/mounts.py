@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from posixpath import isabs, normpath
 
+from core.docker.images import CLUSTER_REGISTRY, is_cluster_image, is_digest, split_reference
 from core.errors import InvalidArgument
-from core.images import CLUSTER_REGISTRY, is_cluster_image, is_digest, split_reference
 from core.model import Mount, MountType
-from core.volumes import NAME, check_labels, is_name
+from core.settings.volumes import NAME, check_labels, is_name
 from manager.control.validation.checks import check_count
 
 _PROPAGATIONS = ("", "private", "rprivate", "shared", "rshared", "slave", "rslave")

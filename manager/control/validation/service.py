@@ -2,19 +2,45 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
 
-from core import autoscale, cron, paths, ready, socket_mounts
 from core.errors import InvalidArgument
-from core.limits import MAX_SERVICE_NAME
-from core.model import FailureAction, MountType, ServiceDependency, ServiceMode, ServiceSpec, UpdateConfig
+from core.gotemplate import Budget, BudgetSpent
+from core.host_addresses import PortHolders, is_loopback, parse_host_address
+from core.limits import MAX_REPLICAS, MAX_SERVICE_NAME
+from core.model import (
+    EndpointMode,
+    EndpointSpec,
+    FailureAction,
+    MountType,
+    NodeDescription,
+    Platform,
+    PortConfig,
+    Protocol,
+    PublishMode,
+    ServiceDependency,
+    ServiceMode,
+    ServiceSpec,
+    Task,
+    UpdateConfig,
+)
+from core.settings import autoscale, cron, paths, ready, socket_mounts
+from core.settings.task_template import expand, templates_of
 from manager.control.validation.checks import check_count, check_duration, check_size
-from manager.control.validation.ports import validate_endpoint
 from manager.control.validation.task import validate_task_spec
-from manager.control.validation.templates import validate_templates
 from manager.orchestrator.ordered import ORDERED
 
-MAX_REPLICAS = 100_000
 _NAME = re.compile(r"[A-Za-z0-9](?:[-_A-Za-z0-9]*[A-Za-z0-9])?")
+_LAST_PORT = 65_535
+_ID = "0" * 25
+_NODE = NodeDescription(hostname="n" * 63, platform=Platform("x86_64", "linux"))
+_MAX_TEMPLATES = 16 << 10
+"""The maximum total length of the templates in characters. Longer templates are accepted unchecked, because the check
+would take too long."""
+_BUDGET = 256 << 10
+"""The number of characters that the templates may read and produce during the check. Templates that exceed it are
+accepted without a complete check."""
 
 
 def validate_service_spec(spec: ServiceSpec) -> None:
@@ -116,3 +142,41 @@ def _validate_update(name: str, config: UpdateConfig) -> None:
         raise InvalidArgument(f"{name} max failure ratio cannot be less than 0 or bigger than 1")
     if name == "rollback" and config.failure_action is FailureAction.ROLLBACK:
         raise InvalidArgument("a failed rollback cannot be rolled back: use the failure action pause or continue")
+
+
+def validate_endpoint(endpoint: EndpointSpec) -> None:
+    published = PortHolders[PortConfig]()
+    for port in endpoint.ports:
+        _validate_port(port)
+        if endpoint.mode is EndpointMode.DNSRR and port.publish_mode is PublishMode.INGRESS:
+            raise InvalidArgument("EndpointSpec: port published with ingress mode can't be used with dnsrr mode")
+        if port.published_port and not published.is_free(port.binding):
+            others = [str(other.binding) for other in published.of(port.binding) if other.host_ip != port.host_ip]
+            overlap = f" overlaps with {others[0]}: remove one of them" if others else ""
+            raise InvalidArgument(f"EndpointSpec: duplicate published ports provided: {port.binding}{overlap}")
+        published.add(port.binding, port)
+
+
+def _validate_port(port: PortConfig) -> None:
+    if not 1 <= port.target_port <= _LAST_PORT:
+        raise InvalidArgument(f"EndpointSpec: target port {port.target_port} must be from 1 to {_LAST_PORT}")
+    if not 0 <= port.published_port <= _LAST_PORT:
+        raise InvalidArgument(f"EndpointSpec: published port {port.published_port} must be from 1 to {_LAST_PORT}")
+    if port.host_ip != (address := parse_host_address(port.host_ip)):
+        raise InvalidArgument(f"EndpointSpec: write the host address {port.host_ip} as {address}")
+    is_for_kernel = port.protocol is Protocol.SCTP and port.publish_mode is PublishMode.INGRESS
+    if is_for_kernel and (":" in address or is_loopback(address)):
+        raise InvalidArgument(
+            f"EndpointSpec: SCTP ports in mode ingress work only for IPv4 clients on other hosts, so not on {address}: "
+            "use another host address, or mode host"
+        )
+
+
+def validate_templates(spec: ServiceSpec) -> None:
+    """Raise TemplateError for a template that no node can expand. The message names the field."""
+    if not 0 < sum(map(len, templates_of(spec.task.container))) <= _MAX_TEMPLATES:
+        return
+    task_spec = replace(spec.task, service_labels=spec.labels)
+    task = Task(id=_ID, service_id=_ID, service_name=spec.name, slot=1, node_id=_ID, spec=task_spec)
+    with suppress(BudgetSpent):
+        expand(task, _NODE, Budget(_BUDGET))

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import click
 
+from core.docker.image_cache import is_replaceable
+from core.docker.images import SINCE, engine_name
 from core.errors import WRONG_PASSPHRASE
 from core.files import sync_folder
-from core.image_cache import is_replaceable
-from core.images import SINCE, engine_name
 from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
 from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join

@@ -77,7 +77,7 @@ def _inspect_stopped(state_dir: Path) -> "Inspection":
 
     Raises FailedPrecondition while a daemon uses the folder, and raft's errors for a damaged log.
     """
-    from manager.logkeys import with_log_key
+    from manager.state.log_keys import with_log_key
     from pyswarm.daemon.node.state import StateDir
     from raft import inspect_log
 

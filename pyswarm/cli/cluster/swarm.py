@@ -12,13 +12,14 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from core import engine_swarm, releases
+from core.docker import engine_swarm
 from core.errors import PyswarmError
 from core.executors import executor_of
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.progress import JOINING
-from core.volumes import Policy
+from core.settings import releases
+from core.settings.volumes import Policy
 from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,

@@ -5,8 +5,8 @@ import os
 import click
 from click.shell_completion import CompletionItem
 
+from core.docker.images import CLUSTER_REGISTRY, KEPT_BUILDS
 from core.errors import PyswarmError
-from core.images import CLUSTER_REGISTRY, KEPT_BUILDS
 from core.units import format_size
 from pyswarm.cli.image.show import image_path, images_argument
 from pyswarm.cli.output.printing import confirm, print_text

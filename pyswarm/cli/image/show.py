@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import click
 
-from core.images import CLUSTER_REGISTRY, PROJECT_PATH
+from core.docker.images import CLUSTER_REGISTRY, PROJECT_PATH
 from core.units import format_size
 from pyswarm.cli.output.printing import Listing, inspect_each, label_lines, print_listing, print_warnings
 from pyswarm.cli.output.template import Row

@@ -90,7 +90,7 @@ async def _findings(
     `engine` is None for the native executor. `membership` is the field Swarm of the daemon's response to GET /info.
     Raises InvalidArgument if `remote` is not an address.
     """
-    from core import engine_swarm
+    from core.docker import engine_swarm
     from pyswarm.daemon.node.addresses import parse_host_port
     from pyswarm.daemon.node.engine import engine_info
     from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, manager_ports, node_ports, swarm_findings

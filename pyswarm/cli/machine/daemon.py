@@ -3,13 +3,14 @@
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import click
 
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, InvalidArgument
+from core.model import GenericResource
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import Choice, IntRange
 from pyswarm.common.socket_path import DEFAULT_SOCKET
@@ -108,7 +109,6 @@ def daemon(
     log_format: str,
     log_level: str,
 ) -> int:
-    from pyswarm.cli.machine.generic_resources import parse_generic_resources
 
     if not hasattr(os, "memfd_create"):  # such builds also cannot start the relay in a session of its own
         raise FailedPrecondition(
@@ -141,3 +141,34 @@ def daemon(
             cgroup_parent,
         )
     )
+
+
+def parse_generic_resources(texts: Iterable[str]) -> tuple[GenericResource, ...]:
+    """Parse resources: `ssd=3` means three SSDs, and `gpu=UUID1` one named GPU. Raises InvalidArgument."""
+    values: dict[str, list[str]] = {}
+    for text in texts:
+        for item in text.split(","):
+            kind, separator, value = (part.strip() for part in item.partition("="))
+            if not (kind and separator and value) or "=" in value:
+                raise InvalidArgument(f"invalid generic resource {item!r}: write it like gpu=UUID1 or ssd=3")
+            values.setdefault(kind, []).append(value)
+    return tuple(resource for kind, found in values.items() for resource in _resources(kind, found))
+
+
+def _resources(kind: str, values: list[str]) -> list[GenericResource]:
+    if len(values) == 1 and _is_number(values[0]):
+        number = int(values[0])
+        if not 0 < number < 2**63:
+            raise InvalidArgument(f"invalid generic resource '{kind}={number}': give a positive count, like {kind}=3")
+        return [GenericResource(kind, value=number)]
+    if any(map(_is_number, values)):
+        raise InvalidArgument(
+            f"generic resource {kind!r} has {', '.join(values)}: give one count, or a name for each resource"
+        )
+    if len(set(values)) < len(values):
+        raise InvalidArgument(f"generic resource {kind!r} has a duplicate name: {', '.join(values)}")
+    return [GenericResource(kind, id=value) for value in values]
+
+
+def _is_number(text: str) -> bool:
+    return text.removeprefix("-").removeprefix("+").isdecimal()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from core import engine_swarm
+from core.docker import engine_swarm
 from pyswarm.cli.cluster.backup import backup, passphrase_option
 from pyswarm.cli.cluster.swarm import print_docker_context
 from pyswarm.cli.migrate.options import pass_clusters

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import click
 
 from core.clock import SECOND
-from core.releases import SWARM
+from core.settings.releases import SWARM
 from core.units import format_duration
 from pyswarm.cli.output.printing import print_object, print_text
 from pyswarm.cli.parsing.commands import Group, command

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import click
 
-from core.volumes import MOVE_ON_DRAIN
+from core.settings.volumes import MOVE_ON_DRAIN
 from pyswarm.cli.node.listing import nodes_argument
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_nodes

@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
-from core.acme import describe_terms, directory_of, has_consent
+from core.settings.acme import describe_terms, directory_of, has_consent
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.options import Parsed, parse_command, parse_env
 from pyswarm.cli.service.consent import consent_of

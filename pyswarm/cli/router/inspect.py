@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import click
 
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from core.words import pluralize
 from pyswarm.cli.output.printing import inspect_each
 from pyswarm.cli.parsing.commands import command

@@ -5,7 +5,7 @@ from typing import Any
 import click
 
 from core.errors import InvalidArgument
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command

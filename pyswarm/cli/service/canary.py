@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 import click
 
-from core.canary import KEYS, PREFIX, parse_setting
+from core.settings.canary import KEYS, PREFIX, parse_setting
 from pyswarm.cli.parsing.options import Parsed
 from pyswarm.client.connection import Json
 

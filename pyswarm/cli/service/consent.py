@@ -5,9 +5,9 @@ from collections.abc import Iterable
 
 import click
 
-from core.acme import describe_terms, directory_of, has_consent
 from core.model.router import AcmeSettings
-from core.routes import AUTO, tls_of, valid_routes
+from core.settings.acme import describe_terms, directory_of, has_consent
+from core.settings.routes import AUTO, tls_of, valid_routes
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.router import read_router, update_router
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 import click
 
-from core.proxy_protocol import proxy_versions
+from core.settings.proxy_protocol import proxy_versions
 from core.units import format_duration, format_size
 from pyswarm.cli.output.printing import inspect_each
 from pyswarm.cli.parsing.commands import command

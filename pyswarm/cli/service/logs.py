@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import click
 
-from core.log_frames import STDERR, SYSTEM, FrameParser
+from core.docker.log_frames import STDERR, SYSTEM, FrameParser
 from core.text import printable
 from pyswarm.cli.output.task_list import Names
 from pyswarm.cli.parsing.commands import command

@@ -3,7 +3,15 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.errors import InvalidArgument
-from core.routes import Fields, parse_route, settings_of, valid_routes, with_default_port, with_routes, without_routes
+from core.settings.routes import (
+    Fields,
+    parse_route,
+    settings_of,
+    valid_routes,
+    with_default_port,
+    with_routes,
+    without_routes,
+)
 from pyswarm.cli.parsing.options import Parsed
 from pyswarm.client.connection import Json
 from pyswarm.client.inputs.routes import parse_route_flag, parse_route_key

@@ -1,4 +1,4 @@
-"""The flags of `service create` and `service update` for the options of `docker run` (core.run_options)."""
+"""The flags of `service create` and `service update` for the options of `docker run` (core.settings.run_options)."""
 
 import re
 import shlex
@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import click
 
 from core.errors import InvalidArgument
-from core.run_options import OPTIONS, Kind, Option
+from core.settings.run_options import OPTIONS, Kind, Option
 from core.units import format_size, parse_size
 from pyswarm.cli.parsing.options import Parsed, Switch, parse_command, parse_count
 from pyswarm.client.connection import Json

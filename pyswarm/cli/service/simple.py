@@ -2,7 +2,7 @@
 
 import click
 
-from core.routes import SINCE
+from core.settings.routes import SINCE
 from pyswarm.cli.output.printing import remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each

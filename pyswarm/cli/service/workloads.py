@@ -5,8 +5,8 @@ from typing import Any, TypeVar
 
 import click
 
-from core.autoscale import valid_autoscale
-from core.label_families import InvalidLabel
+from core.settings.autoscale import valid_autoscale
+from core.settings.label_families import InvalidLabel
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Switch
 from pyswarm.client.connection import Json

@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 import click
 
-from core.labels import STACK
-from core.releases import SAFE, SWARM
+from core.settings.labels import STACK
+from core.settings.releases import SAFE, SWARM
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice, Switch

@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from core.socket_mounts import service_notes
+from core.settings.socket_mounts import service_notes
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command

@@ -9,8 +9,8 @@ from typing import Any
 import click
 
 from core.errors import FailedPrecondition, NotFound, PyswarmError
-from core.labels import STACK
-from core.one_offs import SINCE
+from core.settings.labels import STACK
+from core.settings.one_offs import SINCE
 from pyswarm.cli.output.hints import with_hint_flags
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console

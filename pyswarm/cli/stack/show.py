@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from core.labels import STACK
+from core.settings.labels import STACK
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row

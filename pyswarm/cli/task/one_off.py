@@ -9,9 +9,9 @@ import threading
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 
+from core.docker.log_frames import SYSTEM, framed
 from core.errors import PyswarmError, Unavailable
-from core.log_frames import SYSTEM, framed
-from core.one_offs import INPUT_WINDOW
+from core.settings.one_offs import INPUT_WINDOW
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.task.terminal import CHUNK, on_terminal, receive, terminal_size, write_output
 from pyswarm.client.connection import Client, Json

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from io import BufferedReader
 
+from core.docker.log_frames import STDERR, STDOUT, FrameParser
 from core.errors import PyswarmError, Unavailable
-from core.log_frames import STDERR, STDOUT, FrameParser
 from pyswarm.client.connection import Client
 
 CHUNK = 32 << 10

@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
-from core.volumes import PREFIX, BackupMode, Policy, Sharing, check_labels
+from core.settings.volumes import PREFIX, BackupMode, Policy, Sharing, check_labels
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes

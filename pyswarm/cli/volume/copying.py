@@ -4,7 +4,7 @@ from functools import partial
 
 import click
 
-from core.volumes import BackupState
+from core.settings.volumes import BackupState
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from core.images import CLUSTER_REGISTRY, is_image_name
-from core.oci import architecture_name
+from core.docker.images import CLUSTER_REGISTRY, is_image_name
+from core.docker.oci import architecture_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import undefined
 from pyswarm.client.compose.section import Section

@@ -1,7 +1,7 @@
 """Converts the key `x-canary` of a service to labels."""
 
-from core.canary import PREFIX, canary_of, parse_setting
 from core.errors import InvalidArgument
+from core.settings.canary import PREFIX, canary_of, parse_setting
 from pyswarm.client.compose.document import Table, text_of
 from pyswarm.client.compose.section import Section
 

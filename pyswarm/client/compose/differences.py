@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 
 from core.clock import SECOND
-from core.labels import COMPOSE_SERVICE
-from core.socket_mounts import is_engine_socket
+from core.settings.labels import COMPOSE_SERVICE
+from core.settings.socket_mounts import is_engine_socket
 from core.units import format_duration
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.section import Section

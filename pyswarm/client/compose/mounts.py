@@ -3,8 +3,8 @@
 from typing import Any
 
 from core.errors import InvalidArgument
+from core.settings.volumes import check_labels, own_labels
 from core.units import parse_size
-from core.volumes import check_labels, own_labels
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name, undefined

@@ -4,8 +4,8 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 
-from core.labels import STACK
 from core.limits import MAX_SERVICE_NAME
+from core.settings.labels import STACK
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.section import Section
 

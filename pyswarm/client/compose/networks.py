@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from core.model.network import ENCRYPTED, MTU
-from core.sidecars import NETWORK
+from core.settings.sidecars import NETWORK
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.fixed_addresses import fixed_address, subnets_in_use
 from pyswarm.client.compose.load import Stack

@@ -7,7 +7,7 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from core.model.routes import Route
-from core.routes import (
+from core.settings.routes import (
     AUTO,
     FLAG_KEYS,
     LIST_KEYS,

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from core.run_options import ALWAYS, OPTIONS, Kind, Option, is_cdi_name
+from core.settings.run_options import ALWAYS, OPTIONS, Kind, Option, is_cdi_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.section import Section
 from pyswarm.client.inputs.security_options import parse_security_option

@@ -4,9 +4,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from core.images import is_image_name
-from core.labels import COMPOSE_SERVICE
-from core.sidecars import SHARES, SIDECAR_OF
+from core.docker.images import is_image_name
+from core.settings.labels import COMPOSE_SERVICE
+from core.settings.sidecars import SHARES, SIDECAR_OF
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.canary import canary_labels
 from pyswarm.client.compose.load import Stack

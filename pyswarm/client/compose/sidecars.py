@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from core.canary import valid_canary
-from core.sidecars import IPC, NETWORK, PID, SHARES, SIDECAR_OF, VOLUMES, VOLUMES_READ_ONLY
+from core.settings.canary import valid_canary
+from core.settings.sidecars import IPC, NETWORK, PID, SHARES, SIDECAR_OF, VOLUMES, VOLUMES_READ_ONLY
 from pyswarm.client.compose.canary import canary_labels
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.names import undefined

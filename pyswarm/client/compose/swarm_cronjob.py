@@ -3,8 +3,8 @@
 import json
 from collections.abc import Iterator
 
-from core.cron import CRON as CRON_LABEL
-from core.cron import SWARM_CRONJOB, valid_cron
+from core.settings.cron import CRON as CRON_LABEL
+from core.settings.cron import SWARM_CRONJOB, valid_cron
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.workloads import family_labels
 from pyswarm.client.inputs.workloads import CRON

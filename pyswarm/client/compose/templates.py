@@ -3,7 +3,7 @@
 import re
 
 from core.gotemplate import Budget, BudgetSpent, Template, TemplateError
-from core.task_template import FUNCTIONS
+from core.settings.task_template import FUNCTIONS
 from pyswarm.client.compose.document import Table
 
 _OPENING = "{{"

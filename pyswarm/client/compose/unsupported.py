@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.volumes import own_labels
+from core.settings.volumes import own_labels
 from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.differences import differences
 from pyswarm.client.compose.document import StackError, Table

@@ -6,7 +6,7 @@ from difflib import get_close_matches
 from typing import Any
 
 from core.errors import InvalidArgument
-from core.label_families import InvalidLabel
+from core.settings.label_families import InvalidLabel
 from pyswarm.client.compose.document import Place, Table, text_of
 from pyswarm.client.compose.section import Section
 from pyswarm.client.inputs.workloads import AUTOSCALE, CRON, FAMILIES, SIDECAR, Family, with_advice

@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
+from core.docker.images import CLUSTER_REGISTRY, cluster_reference, split_reference
 from core.errors import PyswarmError
-from core.images import CLUSTER_REGISTRY, cluster_reference, split_reference
 from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import IMAGE, service_name

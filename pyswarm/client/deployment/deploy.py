@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from core.releases import Action
+from core.settings.releases import Action
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import DesiredStack

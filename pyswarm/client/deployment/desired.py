@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from typing import NamedTuple
 
-from core.canary import valid_canary
 from core.errors import InvalidArgument
 from core.host_addresses import PortHolders, with_address
-from core.labels import STACK
+from core.settings.canary import valid_canary
+from core.settings.labels import STACK
 from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.differences import short_starts
 from pyswarm.client.compose.document import Table

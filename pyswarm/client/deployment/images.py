@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from urllib.parse import quote
 
-from core.run_options import NEVER
+from core.settings.run_options import NEVER
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError
 

@@ -5,8 +5,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from shlex import quote
 from typing import NamedTuple
 
-from core.paths import PLACEHOLDERS, PREFIX, PathOptions, holds_data, is_everywhere, may_be_created, parse_options
-from core.socket_mounts import normal_path
+from core.settings.paths import (
+    PLACEHOLDERS,
+    PREFIX,
+    PathOptions,
+    holds_data,
+    is_everywhere,
+    may_be_created,
+    parse_options,
+)
+from core.settings.socket_mounts import normal_path
 from pyswarm.client.compose.binds import Bind, bind_mounts, subject
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.relative_paths import absolute

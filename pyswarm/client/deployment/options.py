@@ -3,7 +3,7 @@
 from typing import Literal, NamedTuple
 
 from core.clock import SECOND
-from core.releases import SAFE, Revert
+from core.settings.releases import SAFE, Revert
 
 DEFAULT_TIMEOUT = 600 * SECOND
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.model.network import ENCRYPTED, is_encrypted
-from core.releases import Action
-from core.sidecars import SHARES
+from core.settings.releases import Action
+from core.settings.sidecars import SHARES
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path, PurePosixPath
 
 from core.errors import InvalidArgument
-from core.volumes import Policy
+from core.settings.volumes import Policy
 from pyswarm.client.compose.binds import bind_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.relative_paths import absolute

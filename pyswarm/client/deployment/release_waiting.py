@@ -6,7 +6,7 @@ from functools import partial
 from typing import TypeVar
 
 from core.clock import SECOND
-from core.releases import ACTIVE, Action, Cause, Progress, Revert, State
+from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, State
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.explanations import failure_reasons
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT, DeployOptions

@@ -1,14 +1,18 @@
 """The API calls for releases. The leader checks and carries out a release; the client only describes it."""
 
+import getpass
 import secrets
+import socket
+import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
 
-from core.releases import NO_LIMIT, SAFE, SINCE, SWARM
+from core.settings.releases import NO_LIMIT, SAFE, SINCE, SWARM
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.origin import commit_in, sender
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.errors import ApiError, OperationFailed
@@ -17,6 +21,8 @@ from pyswarm.client.retry import across_restarts
 _TOO_LARGE = 413
 REGISTRY_AUTH = "X-Registry-Auth"
 NOTHING_CHANGED = "No service was changed."
+_COMMIT = "# branch.oid "
+_GIT_SECONDS = 10
 
 
 def path_of(stack: str, rest: str) -> str:
@@ -109,3 +115,26 @@ def submit(client: Client, stack: str, call: str, request: Json, reporter: Repor
     for warning in () if is_dry_run else response.get("Warnings") or ():  # `plan` has its own notes
         reporter.warn_once(warning)
     return response
+
+
+def sender() -> Json:
+    """Return the fields of a release with the user and the machine."""
+    found = {"ClientHost": socket.gethostname()}
+    with suppress(KeyError, OSError):  # a user in a container may have no name
+        found["ClientUser"] = getpass.getuser()
+    return found
+
+
+def commit_in(folder: Path) -> Json:
+    """Return the fields of a release with the commit of `folder`, and whether tracked files differ from it.
+
+    Return no fields if the folder is in no repository, or if Git is missing.
+    """
+    command = ("git", "--no-optional-locks", "status", "--porcelain=v2", "--branch", "--untracked-files=no")
+    with suppress(OSError, subprocess.SubprocessError):
+        done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, timeout=_GIT_SECONDS)
+        lines = done.stdout.decode(errors="replace").splitlines()
+        for commit in (line.removeprefix(_COMMIT) for line in lines if line.startswith(_COMMIT)):
+            if commit != "(initial)":
+                return {"Commit": commit, "Dirty": not all(line.startswith("#") for line in lines)}
+    return {}

@@ -4,7 +4,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from core.one_offs import OF_STACK
+from core.settings.one_offs import OF_STACK
 from core.words import pluralize
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from core.releases import Action, Outcome, State
+from core.settings.releases import Action, Outcome, State
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.direct.history import read_record
 from pyswarm.client.deployment.direct.rollback import restored_lines, roll_back_directly

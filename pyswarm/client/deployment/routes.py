@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from core.routes import route_fields, valid_routes
+from core.settings.routes import route_fields, valid_routes
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import unless_not_found

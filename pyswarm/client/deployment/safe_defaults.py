@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 
-from core import autoscale, ready
 from core.clock import SECOND
-from core.routes import valid_routes
-from core.volumes import SHARING, Sharing, settings_of
+from core.settings import autoscale, ready
+from core.settings.routes import valid_routes
+from core.settings.volumes import SHARING, Sharing, settings_of
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.section import Section

@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping, Sequence
 
-from core import routes
 from core.errors import FailedPrecondition
 from core.host_addresses import SINCE
 from core.levels import COMPLETE_SPEC_HEADER
+from core.settings import routes
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.inputs.workloads import FAMILIES

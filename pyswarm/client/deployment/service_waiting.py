@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -10,7 +11,6 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.lookups import sidecars_of
-from pyswarm.client.progress.groups import group_report
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, across_restarts
@@ -158,3 +158,14 @@ def _read_service(client: Client, reference: str) -> tuple[Json, Json]:
     """Return the service and its status."""
     service = client.get(path_to("/services", reference), {"insertDefaults": False})
     return with_statuses(client, [service])[service["Spec"]["Name"]]
+
+
+def group_report(own: Report, others: Mapping[str, Report]) -> Report:
+    """Return one service's report, with a line for each other member of its group. It is done when all are."""
+    done = own.done and all(report.done for report in others.values())
+    errors = [own.error, *(f"{name}: {report.error}" for name, report in others.items() if report.error)]
+    end = next((index for index, line in enumerate(own.lines) if line.label == VERIFY), len(own.lines))
+    lines = list(own.lines[:end])
+    lines += [Line(name, report.summary) for name, report in others.items() if report.summary]
+    lines += own.lines[end:] if done or not own.done else []
+    return replace(own, lines=lines, done=done, error=next(filter(None, errors), ""))

@@ -5,8 +5,8 @@ from functools import cache
 from itertools import starmap
 from posixpath import normpath
 
-from core import ready
-from core.routes import valid_routes
+from core.settings import ready
+from core.settings.routes import valid_routes
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack
 from pyswarm.client.deployment.reporter import Reporter

@@ -8,9 +8,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from core.docker.oci import Descriptor, architecture_name
 from core.errors import FailedPrecondition, Unavailable
 from core.executors import DOCKER, executor_of
-from core.oci import Descriptor, architecture_name
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.images.inputs import Inputs, read_small_file
 from pyswarm.client.images.local import send_local_image

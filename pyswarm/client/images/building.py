@@ -1,22 +1,40 @@
 """Chooses where images are built, builds them for their platforms, and finds stored builds of the same inputs."""
 
+import re
 import shutil
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from contextlib import nullcontext
+from collections import Counter, deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
 from functools import cached_property
+from typing import Protocol
 
-from core.errors import FailedPrecondition
-from core.oci import Descriptor, architecture_name
+from core.docker.oci import Descriptor, architecture_name
+from core.errors import FailedPrecondition, PyswarmError
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.images.build_output import BuildReporter, brief_output
 from pyswarm.client.images.builders import Builder, Built, ClientBuilder, NodeBuilder
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.local import ENGINE_ID, digests_by_engine_id, joined
-from pyswarm.client.images.upload import IMAGES, send_blobs
+from pyswarm.client.images.upload import IMAGES, Progress, send_blobs
+from pyswarm.client.progress.report import Line
+from pyswarm.common.builds.docker import Output
 
 INPUTS = "pyswarm.build-inputs"
 """The label of a stored image with the digest of its build's inputs."""
+_STEP = re.compile(r"#\d+ (\[[^]]*\d+/\d+\] .*)|(Step \d+/\d+ .*)")
+"""The first line of a step, with and without BuildKit."""
+_KEPT_LINES = 100
+
+
+class BuildReporter(Protocol):
+    """The part of `deployment.reporter.Reporter` that builds use."""
+
+    def info(self, text: str) -> None: ...
+
+    def status(self, text: str) -> None: ...
+
+    def warn_once(self, text: str) -> None: ...
+
+    def start_progress(self) -> Progress: ...
 
 
 class Building:
@@ -147,3 +165,27 @@ def _check_platform(platform: str, manifests: Iterable[Descriptor]) -> None:
     for manifest in manifests if platform else ():
         if (actual := manifest["platform"]["architecture"]) != platform.split("/")[1]:
             raise FailedPrecondition(f"the image is for {actual}, not for {platform}: check its base image")
+
+
+@contextmanager
+def brief_output(reporter: BuildReporter) -> Iterator[Output]:
+    """Yield a function that shows a build's current step. If the block fails, show the last lines in full."""
+    kept = deque[str](maxlen=_KEPT_LINES)
+    show, has_steps = reporter.start_progress(), False
+
+    def output(line: str) -> None:
+        nonlocal has_steps
+        if step := _STEP.fullmatch(line):
+            has_steps = True
+            show([Line("build", step[1] or step[2])])
+        if has_steps or not line or line.startswith("#"):
+            kept.append(line)
+        else:  # a warning, or a note that the build waits
+            reporter.status(line)
+
+    try:
+        yield output
+    except PyswarmError:
+        for line in kept:
+            reporter.status(line)
+        raise

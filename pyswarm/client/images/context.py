@@ -9,8 +9,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
+from core.docker.oci import digest_of
 from core.errors import FailedPrecondition
-from core.oci import digest_of
 from pyswarm.client.images.dockerignore import Ignored
 from pyswarm.common.builds.listing import MAX_ENTRIES, MAX_SIZE, Entry
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
+from core.docker.oci import canonical_json, digest_of
 from core.errors import FailedPrecondition, InvalidArgument
-from core.oci import canonical_json, digest_of
 from pyswarm.client.compose.builds import Build
 from pyswarm.client.images.context import Context
 from pyswarm.client.images.dockerignore import Ignored

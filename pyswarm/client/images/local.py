@@ -5,9 +5,9 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from core.docker.images import DEFAULT_TAG, DOCKER_HUB, check_name, registry_of
+from core.docker.oci import Descriptor, digest_of, index_of
 from core.errors import FailedPrecondition, InvalidArgument
-from core.images import DEFAULT_TAG, DOCKER_HUB, check_name, registry_of
-from core.oci import Descriptor, digest_of, index_of
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.formatting import short_image_name
 from pyswarm.client.images.upload import IMAGES, Progress, check_daemon, send_blobs, store_image

@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from pathlib import Path
 
+from core.docker.images import SINCE
 from core.errors import FailedPrecondition
-from core.images import SINCE
 from core.units import format_size
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.progress.report import Line

@@ -1,7 +1,7 @@
 """Parses the texts that describe routes in flags and compose files."""
 
 from core.errors import InvalidArgument
-from core.routes import FLAG_KEYS, LIST_KEYS, parse_field
+from core.settings.routes import FLAG_KEYS, LIST_KEYS, parse_field
 from pyswarm.client.inputs.fields import fields
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from core import autoscale, cron, sidecars
-from core.label_families import InvalidLabel
+from core.settings import autoscale, cron, sidecars
+from core.settings.label_families import InvalidLabel
 
 
 class Family(NamedTuple):

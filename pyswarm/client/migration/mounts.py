@@ -3,9 +3,9 @@
 import re
 from typing import Any, NamedTuple
 
-from core.paths import is_data
-from core.socket_mounts import is_engine_socket, normal_path
-from core.volumes import PLACEMENT, Policy, options_digest
+from core.settings.paths import is_data
+from core.settings.socket_mounts import is_engine_socket, normal_path
+from core.settings.volumes import PLACEMENT, Policy, options_digest
 
 Json = Any
 

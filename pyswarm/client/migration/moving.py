@@ -9,11 +9,11 @@ from contextlib import contextmanager
 from functools import partial
 from typing import NamedTuple
 
-from core import port_handover
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
+from core.settings import port_handover
+from core.settings.volumes import PLACEMENT, Policy
 from core.units import format_duration
-from core.volumes import PLACEMENT, Policy
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter

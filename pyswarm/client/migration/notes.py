@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from core.model.network import ENCRYPTED, MTU, is_encrypted
-from core.sidecars import SIDECAR_OF
-from core.socket_mounts import service_notes
+from core.settings.sidecars import SIDECAR_OF
+from core.settings.socket_mounts import service_notes
 from core.units import format_size
 from pyswarm.client.migration.copies import node_id_constraints, original, with_assigned_ports
 from pyswarm.client.migration.handover import has_host_ports, is_idle, ports_of

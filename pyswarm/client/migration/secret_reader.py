@@ -14,8 +14,8 @@ from contextlib import contextmanager, suppress
 from io import BytesIO
 from pathlib import Path
 
+from core.docker.system_mounts import system_mounts
 from core.errors import FailedPrecondition
-from core.system_mounts import system_mounts
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found
 from pyswarm.client.migration.clusters import READER_LABEL, EngineClient

@@ -1,6 +1,6 @@
 """The changes that a handover makes to a service's spec."""
 
-from core import port_handover
+from core.settings import port_handover
 from pyswarm.client.migration.copies import with_assigned_ports
 from pyswarm.client.migration.handover import ports_of
 from pyswarm.client.migration.pins import Pins, pinned, pins_of, unpinned
@@ -25,7 +25,7 @@ def to_stop(service: Json, replicas: int | None, pins: Pins | None, origin: str)
 
 
 def to_start(service: Json, ports: str | None) -> Json:
-    """Return the resumed spec. `ports` is the value of the label in `core.port_handover`, or None for Swarm.
+    """Return the resumed spec. `ports` is the value of the label in `core.settings.port_handover`, or None for Swarm.
 
     Swarm's service keeps the label of its pins in any case, for `handover.has_returned`.
     """
@@ -36,7 +36,7 @@ def to_start(service: Json, ports: str | None) -> Json:
 
 
 def with_ports_label(service: Json, value: str | None) -> Json | None:
-    """Return the spec with this value of the label in `core.port_handover`; None if it has this value already."""
+    """Return the spec with this value of the label `port_handover.LABEL`; None if it has this value already."""
     spec = _labelled(service["Spec"], value)
     return spec if spec["Labels"] != (service["Spec"].get("Labels") or {}) else None
 

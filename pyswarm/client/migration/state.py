@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from core.labels import STACK
+from core.settings.labels import STACK
 from pyswarm.client.stopping import is_stopped
 
 Json = Any

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
+from core.docker.project_files import MAX_BYTES, MAX_ENTRIES, MAX_NAME, ROOT, USUAL_USER
 from core.errors import FailedPrecondition, ResourceExhausted
-from core.project_files import MAX_BYTES, MAX_ENTRIES, MAX_NAME, ROOT, USUAL_USER
 from core.units import format_size
 
 _CHUNK = 1 << 20

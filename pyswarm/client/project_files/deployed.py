@@ -4,8 +4,8 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from core.images import PROJECT_PATH
-from core.labels import STACK
+from core.docker.images import PROJECT_PATH
+from core.settings.labels import STACK
 from pyswarm.client.compose.names import scoped
 from pyswarm.client.connection import Json
 from pyswarm.client.project_files.layout import Content, Use

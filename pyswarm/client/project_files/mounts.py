@@ -7,12 +7,12 @@ from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple, NoReturn
 
+from core.docker.images import CLUSTER_REGISTRY, PROJECT_PATH
+from core.docker.project_files import CONTENT_LABEL, FILES_LABEL, SINGLE_FILE_LABEL
 from core.errors import FailedPrecondition, ResourceExhausted
-from core.images import CLUSTER_REGISTRY, PROJECT_PATH
-from core.paths import PLACEHOLDERS
-from core.project_files import CONTENT_LABEL, FILES_LABEL, SINGLE_FILE_LABEL
+from core.settings.paths import PLACEHOLDERS
+from core.settings.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
 from core.units import format_size
-from core.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
 from core.words import pluralize, shortened
 from pyswarm.client.compose.binds import Bind, subject
 from pyswarm.client.compose.names import labelled

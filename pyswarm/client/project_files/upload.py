@@ -5,9 +5,9 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from core.docker.images import PROJECT_PATH, cluster_reference
+from core.docker.oci import LAYER, descriptor, digest_of, manifest_of
 from core.errors import FailedPrecondition
-from core.images import PROJECT_PATH, cluster_reference
-from core.oci import LAYER, descriptor, digest_of, manifest_of
 from pyswarm.client.connection import Client
 from pyswarm.client.images.upload import BLOBS, Progress, send_missing, store_image
 from pyswarm.client.project_files.archive import Tree, measure

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from core.canary import valid_canary
-from core.routes import valid_routes
+from core.settings.canary import valid_canary
+from core.settings.routes import valid_routes
 from core.units import format_duration
 from pyswarm.client.connection import Json
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from core.clock import SECOND
-from core.releases import Action, Cause, Progress, Spared, State
+from core.settings.releases import Action, Cause, Progress, Spared, State
 from core.units import format_duration
 from pyswarm.client.connection import Json
 from pyswarm.client.formatting import seconds_of

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.volumes import BackupState
+from core.settings.volumes import BackupState
 from core.words import shortened
 from pyswarm.client.connection import Json
 from pyswarm.client.formatting import ago

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from core.autoscale import LABEL as AUTOSCALE
 from core.clock import SECOND
-from core.cron import time_in_zone, valid_cron
+from core.settings.autoscale import LABEL as AUTOSCALE
+from core.settings.cron import time_in_zone, valid_cron
 from core.units import format_duration
 from pyswarm.client.connection import Json
 from pyswarm.client.formatting import ago, seconds_of

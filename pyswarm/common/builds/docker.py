@@ -15,8 +15,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from core.docker.image_archive import BlobFolder, SavedImage, read_archive
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
-from core.image_archive import BlobFolder, SavedImage, read_archive
 from pyswarm.common.builds.push_endpoint import PushEndpoint, StoredSize, push_endpoint
 from pyswarm.common.builds.recipe import Recipe, Sources, build_arguments
 

@@ -16,8 +16,8 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
+from core.docker.image_archive import BlobFolder
 from core.errors import PyswarmError, Unavailable
-from core.image_archive import BlobFolder
 from core.ports import PUSH_PORTS
 
 HOST = "127.0.0.1"

@@ -10,7 +10,7 @@ from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.logs import logger
 from pyswarm.common.http import json_response
-from pyswarm.daemon.api.start_routes import START_ROUTES, VERSION_ROUTES, router_of
+from pyswarm.daemon.api.start_endpoints import START_ROUTES, VERSION_ROUTES, router_of
 from pyswarm.daemon.http.errors import ApiError, api_error
 from pyswarm.daemon.http.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
 from pyswarm.daemon.http.response import JsonCache
@@ -78,11 +78,11 @@ class _Dispatcher:
         return match.handler
 
     async def _load_all_routes(self) -> None:
-        await import_late("pyswarm.daemon.api.routes")
-        from pyswarm.daemon.api import routes
+        await import_late("pyswarm.daemon.api.endpoints")
+        from pyswarm.daemon.api import endpoints
 
-        self._router = routes.DISCOVERY_ROUTER if self._is_discovery else routes.ROUTER
-        self._cancelled_with_client = routes.CANCELLED_WITH_CLIENT
+        self._router = endpoints.DISCOVERY_ROUTER if self._is_discovery else endpoints.ROUTER
+        self._cancelled_with_client = endpoints.CANCELLED_WITH_CLIENT
         self._has_all_routes = True
 
 

@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from contextlib import suppress
 
-from core.autoscale import LABEL
 from core.errors import FailedPrecondition
 from core.model import Service
 from core.model.autoscale import AutoscaleStatus
+from core.settings.autoscale import LABEL
 from manager.control import ControlApi
 
 

@@ -6,15 +6,15 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 from core.clock import SECOND
+from core.docker.images import MAX_MANIFEST, check_name, cluster_reference
 from core.errors import AlreadyExists, InvalidArgument, NotFound, Unavailable
-from core.images import MAX_MANIFEST, check_name, cluster_reference
 from core.model import Blob, Image, ImageSpec
 from core.words import shortened
-from manager.images import holders, problems
+from manager.images import findings, holders
 from manager.images.catalog import check_labels, source_of
 from manager.images.manifests import read_image
 from manager.images.orders import order_for
-from manager.store import View
+from manager.state.store import View
 from pyswarm.daemon.node_api import NodeApi
 
 _POLL = 0.02
@@ -102,7 +102,7 @@ async def _wait_for_copies(node: NodeApi, image_id: str, seconds: float) -> None
         if holders.copying(view, image):
             progress_at = clock()
         if clock() > min(deadline, progress_at + _STUCK):
-            causes = "; ".join(problems.causes(view, image)) or "no other node has completed its copy in time"
+            causes = "; ".join(findings.causes(view, image)) or "no other node has completed its copy in time"
             raise Unavailable(
                 f"image {image.spec.name} has {copies} of the {needed} copies that a push needs: {causes}. "
                 "Fix this, and push again"

@@ -11,11 +11,11 @@ from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
+from core.docker.image_archive import SavedImage
+from core.docker.images import MAX_BLOB
+from core.docker.oci import Descriptor
 from core.errors import FailedPrecondition
 from core.files import make_private_folder, write_all
-from core.image_archive import SavedImage
-from core.images import MAX_BLOB
-from core.oci import Descriptor
 from pyswarm.common.builds.docker import Docker, Output
 from pyswarm.common.builds.listing import MAX_SIZE, parse_listing, write_folder
 from pyswarm.common.builds.recipe import Recipe, Sources

@@ -13,8 +13,8 @@ from core.model import LogOptions, Task
 from manager.control import ControlApi
 from manager.diagnosis import Code, Finding, Severity, in_order
 from manager.diagnosis.containers import MAX_LINES, quoted, with_facts
-from manager.streams import Streams
-from manager.tasks import is_dead
+from manager.queries.tasks import is_dead
+from manager.streams.node_streams import Streams
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
 
 _TIMEOUT = 3.0

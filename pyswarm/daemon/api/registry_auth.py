@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from aiohttp import web
 
+from core.docker.images import registry_of
 from core.errors import FailedPrecondition, InvalidArgument
-from core.images import registry_of
 from core.model import Service, ServiceSpec
 from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from core.errors import FailedPrecondition
 from core.model import Service
 from core.model.traffic import NO_REPORTS, RoutingStatus
-from core.routes import valid_routes
+from core.settings.routes import valid_routes
 from manager.control import ControlApi
 
 

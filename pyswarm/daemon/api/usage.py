@@ -10,7 +10,7 @@ from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
 from core.model import Node, NodeState
 from manager.control.api import ControlApi, Filters
-from manager.streams import Streams
+from manager.streams.node_streams import Streams
 from proto.streams_pb2 import StreamRequest
 from proto.usage_pb2 import UsageReport, UsageRequest
 from pyswarm.daemon.wire.json_types import Json

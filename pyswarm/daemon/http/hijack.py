@@ -8,7 +8,7 @@ from contextlib import suppress
 import aiohttp
 from aiohttp import web
 
-from core.hijack import Connection, take_over, until_closed
+from core.transport.hijack import Connection, take_over, until_closed
 
 _UPGRADES = ("tcp", "h2c", "websocket")
 """The protocols that a client can request: a raw stream, HTTP/2 without TLS, and a websocket."""

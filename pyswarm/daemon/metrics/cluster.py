@@ -7,13 +7,13 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from core.labels import STACK
 from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
+from core.settings.labels import STACK
 from manager.control import TaskCounts
-from manager.diagnosis.encryption_problems import unreachable_peers
-from manager.sidecars import main_of
-from manager.store import View
-from manager.tasks import is_dead, is_wanted, newest
+from manager.networks.encryption_problems import unreachable_peers
+from manager.queries.sidecars import main_of
+from manager.queries.tasks import is_dead, is_wanted, newest
+from manager.state.store import View
 from pyswarm.daemon.task_lookup import hostname
 
 _PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)

@@ -7,8 +7,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from core import labels
 from core.clock import SECOND
+from core.settings import labels
 from worker.usage.counters import Counters, Interface
 from worker.usage.sample import Sample, TaskCounters
 

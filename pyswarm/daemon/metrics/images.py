@@ -9,7 +9,7 @@ from prometheus_client.metrics_core import Metric
 from core.model import Image
 from manager.images.catalog import stored_size
 from manager.images.holders import copies_of, wanted_copies
-from manager.store import View
+from manager.state.store import View
 
 _HELP = {
     "builds": "Stored builds with this name",

@@ -4,8 +4,8 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from core.model import Release
-from core.releases import State
-from manager.store import View
+from core.settings.releases import State
+from manager.state.store import View
 
 
 def release_metric(view: View) -> Metric:

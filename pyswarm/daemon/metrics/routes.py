@@ -1,4 +1,4 @@
-"""The metrics of routes."""
+"""The metrics of routes and of their certificates."""
 
 from collections.abc import Iterable, Iterator
 
@@ -6,11 +6,13 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from core.labels import STACK
-from core.model import Service
+from core.clock import SECOND
+from core.model import Certificate, Service
 from core.model.traffic import RouteCounts, RoutingStatus
+from core.settings.labels import STACK
 from manager.diagnosis import Code, RouteCheck
-from manager.store import View
+from manager.routing.certificates.choice import expires_soon
+from manager.state.store import View
 
 _LABELS = ("route", "service_name", "stack")
 _COUNTERS = {
@@ -18,6 +20,11 @@ _COUNTERS = {
     "client_errors": "Responses with a 4xx status",
     "server_errors": "Responses with a 5xx status, including those of the routers",
     "failed_connections": "Failed attempts to connect to a task",
+}
+_HELP = {
+    "expiry_timestamp_seconds": "When the certificate expires; absent until it is issued",
+    "expires_soon": "Whether the certificate has expired, or has less than 14 days and a sixth of its lifetime left",
+    "failing": "Whether the last attempt to issue, renew or read the certificate has failed",
 }
 
 
@@ -70,3 +77,18 @@ class RouteCollector(Collector):
 
 def _labels(service: Service, key: str) -> tuple[str, str, str]:
     return key, service.spec.name, service.spec.labels.get(STACK, "")
+
+
+def certificate_metrics(view: View, now: int) -> Iterator[Metric]:
+    expiry, soon, failing = (
+        GaugeMetricFamily(f"swarm_route_certificate_{name}", text, labels=["certificate", "issuer"])
+        for name, text in _HELP.items()
+    )
+    for certificate in view.all(Certificate):
+        if certificate.is_used:
+            labels = [certificate.spec.name, certificate.spec.issuer]
+            failing.add_metric(labels, bool(certificate.error))
+            if certificate.chain:
+                expiry.add_metric(labels, certificate.not_after // SECOND)
+                soon.add_metric(labels, expires_soon(certificate, now))
+    yield from (expiry, soon, failing)

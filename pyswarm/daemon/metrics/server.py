@@ -21,7 +21,7 @@ from pyswarm.daemon.node.addresses import parse_host_port
 from worker.usage.meter import Meter
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.manager import Manager
+    from manager.server.manager import Manager
 
 _MOST_CONNECTIONS = 8
 _QUORUM_SECONDS = 5.0
@@ -180,10 +180,10 @@ class NodeCollector(Collector):
             return
         yield GaugeMetricFamily("swarm_manager_leader", "Whether this manager leads", manager.is_leader)
         yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
-        from pyswarm.daemon.metrics.certificates import certificate_metrics
         from pyswarm.daemon.metrics.cluster import total_metrics
         from pyswarm.daemon.metrics.images import image_metrics
         from pyswarm.daemon.metrics.releases import release_metric
+        from pyswarm.daemon.metrics.routes import certificate_metrics
         from pyswarm.daemon.metrics.volumes import path_metric, volume_metrics
 
         yield from total_metrics(manager.store)

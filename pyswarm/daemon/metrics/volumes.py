@@ -7,11 +7,11 @@ from prometheus_client.metrics_core import Metric
 
 from core.clock import SECOND
 from core.model import HostPath, NodeState, Volume
-from core.volumes import Policy, settings_of
-from manager.store import View
-from manager.volumes.binding import policy_of
-from manager.volumes.homes import OTHER_COPY, is_missing, report_of
-from manager.volumes.runs import interval_at, is_overdue
+from core.settings.volumes import Policy, settings_of
+from manager.queries.bindings import policy_of
+from manager.state.store import View
+from manager.storage.volumes.homes import OTHER_COPY, is_missing, report_of
+from manager.storage.volumes.runs import interval_at, is_overdue
 
 _OF_RUNS = {
     "data_timestamp_seconds": "Time of the data in the newest complete {}; 0 if there is none",

@@ -6,14 +6,14 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from core.autoscale import Autoscale, settings_for
 from core.clock import SECOND
-from core.cron import is_overdue
-from core.labels import STACK
 from core.model import CronStatus, Service
 from core.model.autoscale import AutoscaleStatus, Load
-from manager.autoscaler.targets import idle_loads
-from manager.tasks import replicas_of
+from core.settings.autoscale import Autoscale, settings_for
+from core.settings.cron import is_overdue
+from core.settings.labels import STACK
+from manager.queries.tasks import replicas_of
+from manager.workloads.autoscaler.decision import idle_loads
 
 _LABELS = ("service_name", "stack")
 _OF_SERVICES = {

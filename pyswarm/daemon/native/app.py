@@ -7,7 +7,7 @@ from aiohttp.typedefs import Handler
 
 from core.late_imports import import_late
 from pyswarm.daemon.api.app import show_errors
-from pyswarm.daemon.api.start_routes import router_of
+from pyswarm.daemon.api.start_endpoints import router_of
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import MAX_BODY, NODE
 from pyswarm.daemon.native import system
@@ -35,8 +35,8 @@ async def _handle(request: web.Request) -> web.StreamResponse:
     routed = request.clone(method="GET") if request.method == "HEAD" else request
     match = await _START_ROUTER.resolve(routed)
     if match.http_exception is not None:
-        await import_late("pyswarm.daemon.native.routes")
-        from pyswarm.daemon.native.routes import ROUTER
+        await import_late("pyswarm.daemon.native.late_endpoints")
+        from pyswarm.daemon.native.late_endpoints import ROUTER
 
         match = await ROUTER.resolve(routed)
     request.match_info.update(match)

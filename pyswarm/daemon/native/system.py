@@ -9,7 +9,7 @@ from collections import Counter
 import psutil
 from aiohttp import web
 
-from core.engine_needs import NATIVE_LOG_OPTIONS
+from core.settings.engine_needs import NATIVE_LOG_OPTIONS
 from pyswarm.common.http import json_response
 from pyswarm.daemon.native.descriptions import status_of
 from pyswarm.daemon.native.lookup import current_backend

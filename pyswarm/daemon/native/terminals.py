@@ -8,11 +8,11 @@ from typing import Any
 
 from aiohttp import web
 
+from core.docker.log_frames import STDERR, STDOUT, framed
 from core.errors import InvalidArgument
-from core.hijack import Connection, until_closed
-from core.log_frames import STDERR, STDOUT, framed
 from core.model import Hook
-from core.one_offs import is_one_off
+from core.settings.one_offs import is_one_off
+from core.transport.hijack import Connection, until_closed
 from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.hijack import Hijack

@@ -10,7 +10,7 @@ from core.ports import JOINING_OFFSET, MANAGER_PORT
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.state import Membership, StateDir
 from worker.network import rtnetlink
-from worker.network.routes import is_engine_bridge
+from worker.network.host_subnets import is_engine_bridge
 
 _CONTAINER_INTERFACES = ("docker", "veth", "psw", "pvx")
 ANY_ADDRESS = "0.0.0.0:2377"

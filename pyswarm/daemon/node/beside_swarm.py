@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from core import engine_swarm
+from core.docker import engine_swarm
 from core.errors import FailedPrecondition
 from core.ports import DATA_PATH_PORT, MANAGER_PORT
 from pyswarm.daemon.node.addresses import ANY_ADDRESS, parse_host_port

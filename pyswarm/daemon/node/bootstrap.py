@@ -2,18 +2,18 @@
 
 from dataclasses import replace
 
-from core import engine_swarm
 from core.clock import WallClock
+from core.docker import engine_swarm
 from core.errors import FailedPrecondition, Unavailable
 from core.ids import new_id
 from core.model import NodeDescription, NodeStatus
-from core.releases import DEFAULT_HISTORY, SAFE
-from core.volumes import Policy
+from core.settings.releases import DEFAULT_HISTORY, SAFE
+from core.settings.volumes import Policy
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from manager.ca import first_manager, new_cluster
-from manager.config import Bootstrap
 from manager.control.validation import validate_cluster_spec
+from manager.server.config import Bootstrap
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import data_path_address, own_address
 from pyswarm.daemon.node.beside_swarm import with_data_path_port, with_listen_port
@@ -24,7 +24,7 @@ from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest
 from worker.executor.backend import Backend
-from worker.network.routes import host_routes, host_subnets
+from worker.network.host_subnets import host_routes, host_subnets
 from worker.network.tunnel.wireguard import encryption_problem
 from worker.task_errors import TaskError, TemporaryError
 

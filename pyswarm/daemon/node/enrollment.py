@@ -29,7 +29,7 @@ from core.late_imports import import_late
 from core.logs import logger
 from core.model import Availability
 from core.ports import JOINING_OFFSET
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity.certificates import load_certificate, validity_of
 from identity.channels import secure_channel
 from identity.credentials import Credentials

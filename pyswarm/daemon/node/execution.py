@@ -13,13 +13,13 @@ from worker.executor.backend import Backend, BackendSettings
 from worker.executor.container_executor import ContainerExecutor
 from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
+from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.executor.sockets import Kind, SocketMounts
 from worker.images.service import ImageService
 from worker.images.synced_layers import SyncedLayers
 from worker.network import Networks
 from worker.project_files.mounts import ProjectFiles
 from worker.router.proxy import Proxy
-from worker.secrets_and_configs import SecretsAndConfigs
 from worker.volumes.first_copies import FirstCopies
 
 

@@ -30,17 +30,17 @@ from worker.executor.backend import Backend
 from worker.executor.container_executor import ContainerExecutor
 from worker.executor.files import TaskFiles, clear
 from worker.executor.labels import CLUSTER_LABEL
+from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.network.node import remove_networks
 from worker.project_files.subpaths import Subpaths
-from worker.reporter import Reporter
-from worker.secrets_and_configs import SecretsAndConfigs
+from worker.tasks.reporter import Reporter
+from worker.tasks.worker import Worker
 from worker.volumes.disk import COPIES, Disk
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.local_copy import size_of
-from worker.worker import Worker
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.manager import Manager
+    from manager.server.manager import Manager
 
 _ENGINE_SECONDS = 60.0
 _LONGEST_LIST = 300

@@ -49,11 +49,11 @@ from worker.network.state import KnownNetwork
 from worker.usage.meter import Meter
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.backup import BlobData
     from manager.control.api import ControlApi
-    from manager.manager import Manager
-    from manager.store import View
-    from manager.streams import Streams
+    from manager.server.manager import Manager
+    from manager.state.backup import BlobData
+    from manager.state.store import View
+    from manager.streams.node_streams import Streams
 
 _RESUME_RETRY = 5.0
 _QUIET_ATTEMPTS = 3

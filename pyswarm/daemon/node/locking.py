@@ -11,7 +11,7 @@ from core.logs import logger
 from pyswarm.daemon.node.keychain import Keychain
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.manager import Manager
+    from manager.server.manager import Manager
 
 log = logger("node")
 

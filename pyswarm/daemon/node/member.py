@@ -14,7 +14,7 @@ from core.clock import SteadyClock, WallClock
 from core.errors import PyswarmError, Unavailable
 from core.faults import Faults, Part, keep_running
 from core.model import Role
-from core.streams import Stream
+from core.transport.streams import Stream
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from ingress.client import RelayPorts
@@ -35,26 +35,25 @@ from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import ManagerPeer
 from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.agent import Agent
-from worker.connections import Connections
 from worker.database import SqliteDatabase
 from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.facts import serve_facts
 from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls
-from worker.engine_calls.swarm_containers import serve_swarm_containers
-from worker.engine_calls.swarm_leave import serve_swarm_leave
+from worker.engine_calls.swarm import serve_swarm_containers, serve_swarm_leave
 from worker.network.data_path import DataPath
 from worker.network.node import NodeNetworks, open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.network.tunnel.encryption import Encryption
 from worker.network.unsupported import UnsupportedNetworks
+from worker.session.connections import Connections
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
 from worker.usage.server import UsageServer
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.config import Bootstrap
-    from manager.manager import Manager
+    from manager.server.config import Bootstrap
+    from manager.server.manager import Manager
 
 SESSION_WAIT = 5.0
 
@@ -305,8 +304,8 @@ class Member:
         await self._database.close()  # the agent does this too, but only if it has run
 
     def _new_manager(self, bootstrap: bool) -> Manager:
-        from manager.config import ManagerConfig  # ManagerRole has loaded these modules
-        from manager.manager import Manager
+        from manager.server.config import ManagerConfig  # ManagerRole has loaded these modules
+        from manager.server.manager import Manager
 
         config = ManagerConfig(
             self._state.raft,

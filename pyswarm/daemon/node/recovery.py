@@ -13,10 +13,10 @@ from core.clock import WallClock
 from core.errors import FailedPrecondition, Unavailable
 from core.model import Role
 from identity.model import NodeIdentity
-from manager import recovery
-from manager.backup import BlobData
-from manager.logkeys import with_log_key
-from manager.manager import Manager
+from manager.server import recovery
+from manager.server.manager import Manager
+from manager.state.backup import BlobData
+from manager.state.log_keys import with_log_key
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import own_address, parse_host_port
 from pyswarm.daemon.node.joining import save_membership
@@ -156,8 +156,8 @@ async def _next_piece(pieces: AsyncIterator[bytes]) -> bytes:
 async def restore(config: DaemonConfig, state: StateDir, request: RestoreRequest, backup: BinaryIO) -> Member:
     """Make this node the first manager of the cluster in `backup`.
 
-    Raises InvalidArgument for invalid addresses, and the errors of manager.recovery.restore. After an error, the state
-    on disk is incomplete, and the caller must delete it.
+    Raises InvalidArgument for invalid addresses, and the errors of manager.server.recovery.restore. After an error,
+    the state on disk is incomplete, and the caller must delete it.
     """
     membership = Membership(request.advertise_addr, request.listen_addr)
     address = own_address(config, state, membership)

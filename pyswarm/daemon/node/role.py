@@ -18,8 +18,8 @@ from identity.credentials import Credentials
 from worker.agent import Agent
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.config import Bootstrap
-    from manager.manager import Manager
+    from manager.server.config import Bootstrap
+    from manager.server.manager import Manager
 
 _RETRY, _LONGEST_RETRY = 1.0, 8.0
 """The first and the longest time between attempts to change the role, in seconds."""
@@ -70,7 +70,7 @@ class ManagerRole:
 
     async def start(self) -> None:
         """Return once the manager leads a new cluster, or is a member of an existing cluster."""
-        await import_late("manager.manager")
+        await import_late("manager.server.manager")
         manager = self._new_manager(self._bootstrap is not None)
         self._starting = manager
         try:

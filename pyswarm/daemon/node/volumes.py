@@ -7,8 +7,8 @@ from contextlib import AbstractAsyncContextManager
 from core.clock import WallClock
 from core.faults import keep_all_running
 from core.model import Task, VolumeJobKind, VolumeOrders
-from core.paths import PATHS
-from core.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
+from core.settings.paths import PATHS
+from core.settings.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.backend import Backend

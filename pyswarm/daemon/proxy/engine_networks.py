@@ -8,7 +8,7 @@ from urllib.parse import quote, urlencode
 import aiohttp
 from aiohttp import web
 
-from core.engine_swarm import owns_network
+from core.docker.engine_swarm import owns_network
 from manager.control.api import Filters
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import ENGINE

@@ -9,6 +9,7 @@ networks with the cluster's networks.
 Calls keep the client's API version, because some calls, such as prune, differ between versions.
 """
 
+import json
 import re
 from collections.abc import AsyncIterator
 from contextlib import closing
@@ -16,21 +17,25 @@ from contextlib import closing
 import aiohttp
 from aiohttp import web
 
+from core.errors import InvalidArgument
+from core.settings.socket_mounts import container_warnings
+from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.http.forwarding import forward_response, forwarded_headers
 from pyswarm.daemon.http.hijack import Hijack, connect_to_engine, upgrade
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.proxy.attaching import create_container
-from pyswarm.daemon.proxy.socket_warnings import warnings_for, with_warnings
 from pyswarm.daemon.proxy.swarm_objects import refuse_swarm_container, refuse_volume_prune, without_swarm_containers
 from pyswarm.daemon.proxy.volume_removal import remove_volumes, removed_volume
 from pyswarm.daemon.remote.forwarding import CHANGED_BODY, forward, locate
 from pyswarm.daemon.remote.target import Remote
+from pyswarm.daemon.wire.fields import Fields
 from worker.engine_calls.allowed import parse_any_container_call
 from worker.engine_calls.local_engine import CREATES_CONTAINER
 from worker.engine_calls.network_names import NetworkNames
 
 _BEFORE_PATH = re.compile(r"^(https?://[^/?]*)?(/v\d{1,3}\.\d{1,3}(?=/))?", re.IGNORECASE)
 """Matches everything before the path in a request target: the API version, and the host if the target is a full URL."""
+_CREATED = 201
 
 
 async def proxy_request(request: web.Request) -> web.StreamResponse:
@@ -128,3 +133,24 @@ async def _send_response(request: web.Request, response: aiohttp.ClientResponse)
     return await forward_response(
         request, response.status, response.reason, response.headers.items(), response.content.iter_any()
     )
+
+
+def warnings_for(body: bytes) -> list[str]:
+    """Return the warnings for a request to create a container; none if it is malformed, which the engine reports."""
+    try:
+        config = Fields(parse_json(body, "the request body"))
+        if (host := config.child("HostConfig")) is None:
+            return []
+        sources = [bind.partition(":")[0] for bind in host.texts("Binds")]
+        sources += [mount.text("Source") for mount in host.children("Mounts")]
+        return container_warnings(config.labels("Labels"), sources)
+    except InvalidArgument:
+        return []
+
+
+def with_warnings(response: web.Response, warnings: list[str]) -> web.Response:
+    """Return the engine's response with `warnings` added, if it has created the container."""
+    if not warnings or response.status != _CREATED:
+        return response
+    created = json.loads(response.text or "{}")
+    return json_response({**created, "Warnings": [*(created.get("Warnings") or ()), *warnings]}, _CREATED)

@@ -10,8 +10,8 @@ from urllib.parse import urlencode
 
 from aiohttp import web
 
-from core import engine_swarm
 from core.clock import SECOND
+from core.docker import engine_swarm
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import ENGINE, NODE, filters

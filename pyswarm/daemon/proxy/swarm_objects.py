@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from core import engine_swarm
+from core.docker import engine_swarm
 from core.errors import FailedPrecondition
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import ENGINE, NODE

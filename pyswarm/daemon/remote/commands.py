@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from aiohttp import web
 
 from core.model import Task
-from core.streams import Stream
+from core.transport.streams import Stream
 from proto.streams_pb2 import StreamFrame, TerminalSize
 
 MAX_COMMANDS = 10_000

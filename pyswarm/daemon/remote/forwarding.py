@@ -9,8 +9,8 @@ from aiohttp import web
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.model import Task
-from core.streams import Stream
-from manager.store import View
+from core.transport.streams import Stream
+from manager.state.store import View
 from proto.streams_pb2 import TerminalSize
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.audit import log_access

@@ -7,7 +7,7 @@ from typing import Any
 from aiohttp import web
 
 from core.model import Task
-from core.streams import Stream
+from core.transport.streams import Stream
 from proto.streams_pb2 import EngineCall, Header, StreamRequest
 from pyswarm.daemon.http.forwarding import forwarded_headers
 from pyswarm.daemon.http.request import NODE

@@ -7,10 +7,10 @@ from typing import Any
 
 from aiohttp import web
 
+from core.docker.log_frames import STDERR, framed
 from core.errors import PyswarmError
-from core.hijack import until_closed
-from core.log_frames import STDERR, framed
-from core.streams import MAX_DATA, Stream
+from core.transport.hijack import until_closed
+from core.transport.streams import MAX_DATA, Stream
 from proto.streams_pb2 import EngineResponse, Header
 from pyswarm.daemon.http.forwarding import forward_response
 from pyswarm.daemon.http.hijack import Hijack

@@ -1,8 +1,8 @@
 """The range, the last step and the load of an autoscaled service, in JSON. Docker's API lacks them."""
 
-from core.autoscale import Autoscale, describe_load
 from core.model import AutoscaleStep
 from core.model.autoscale import AutoscaleStatus
+from core.settings.autoscale import Autoscale, describe_load
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_time
 
 

@@ -6,8 +6,8 @@ from cryptography.hazmat.primitives import hashes
 
 from core.model import Certificate
 from core.model.certificates import OWN
-from manager.certificates.choice import expires_soon
-from manager.certificates.pem import leaf_of
+from manager.routing.certificates.choice import expires_soon
+from manager.routing.certificates.pem import leaf_of
 from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time
 
 

@@ -6,7 +6,7 @@ from core.errors import InvalidArgument
 from core.levels import FIRST
 from core.model import Cluster, ClusterSpec
 from core.ports import DATA_PATH_PORT
-from core.volumes import parse_policy
+from core.settings.volumes import parse_policy
 from manager.control.api import Rotations
 from pyswarm.daemon.wire.fields import UINT64_MAX, Fields
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, sorted_by_key

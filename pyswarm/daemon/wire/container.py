@@ -1,20 +1,36 @@
 """ContainerSpec: the settings of a task's container."""
 
+from collections.abc import Callable
+from typing import Any
+
 from core.errors import InvalidArgument
-from core.model import ContainerSpec, DNSConfig, HealthCheck, Ulimit
-from pyswarm.daemon.wire.fields import INT64_MAX, Fields
-from pyswarm.daemon.wire.file_references import (
-    read_config_reference,
-    read_secret_reference,
-    show_config_reference,
-    show_secret_reference,
+from core.model import (
+    ConfigReference,
+    ContainerSpec,
+    DNSConfig,
+    FileTarget,
+    HealthCheck,
+    Hook,
+    RunOptions,
+    SecretReference,
+    Ulimit,
 )
+from core.settings.run_options import OPTIONS, Kind
+from pyswarm.daemon.wire.fields import INT64_MAX, Fields
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, sorted_by_key
 from pyswarm.daemon.wire.mounts import read_mount, show_mount
 from pyswarm.daemon.wire.privileges import read_privileges, show_privileges
-from pyswarm.daemon.wire.run_options import read_run_options, show_run_options
 
 _ISOLATION = "default"
+_MAX_MODE = 2**32 - 1
+_READERS: dict[Kind, Callable[[Fields, str], Any]] = {
+    Kind.FLAG: Fields.flag,
+    Kind.NUMBER: Fields.integer,
+    Kind.SIZE: lambda fields, key: fields.integer(key, low=-1),
+    Kind.TEXT: Fields.text,
+    Kind.TEXTS: Fields.texts,
+    Kind.HOOKS: lambda fields, key: tuple(map(_read_hook, fields.children(key))),
+}
 
 
 def read_container(fields: Fields) -> ContainerSpec:
@@ -139,3 +155,91 @@ def _read_ulimit(fields: Fields) -> Ulimit:
         hard=fields.integer("Hard", low=-1),
         soft=fields.integer("Soft", low=-1),
     )
+
+
+def read_secret_reference(fields: Fields) -> SecretReference:
+    return SecretReference(
+        secret_id=fields.text("SecretID"),
+        secret_name=fields.text("SecretName"),
+        file=_read_file(fields.child("File")),
+    )
+
+
+def show_secret_reference(reference: SecretReference) -> Json:
+    return {
+        "File": _show_file(reference.file),
+        "SecretID": reference.secret_id,
+        "SecretName": reference.secret_name,
+    }
+
+
+def read_config_reference(fields: Fields) -> ConfigReference:
+    # An empty `Runtime` object must be refused too, but `Fields.refuse` would accept it.
+    if fields.child("Runtime") is not None:
+        raise InvalidArgument(f"{fields.name('Runtime')} is not supported by pyswarm yet: use File instead")
+    return ConfigReference(
+        config_id=fields.text("ConfigID"),
+        config_name=fields.text("ConfigName"),
+        file=_read_file(fields.child("File")),
+    )
+
+
+def show_config_reference(reference: ConfigReference) -> Json:
+    return {
+        "File": _show_file(reference.file),
+        "ConfigID": reference.config_id,
+        "ConfigName": reference.config_name,
+    }
+
+
+def _read_file(fields: Fields | None) -> FileTarget:
+    """Return the target file. Its default owner is root, as with the docker command."""
+    if fields is None:
+        return FileTarget()
+    return FileTarget(
+        name=fields.text("Name"),
+        uid=fields.text("UID") or "0",
+        gid=fields.text("GID") or "0",
+        mode=fields.integer("Mode", high=_MAX_MODE),
+    )
+
+
+def _show_file(file: FileTarget) -> Json:
+    return {"Name": file.name, "UID": file.uid, "GID": file.gid, "Mode": file.mode}
+
+
+def read_run_options(fields: Fields | None) -> RunOptions | None:
+    """Return None if no option is set, so that nodes of earlier versions can run the tasks."""
+    if fields is None:
+        return None
+    options = RunOptions(**{option.name: _READERS[option.kind](fields, option.field) for option in OPTIONS})
+    fields.refuse_others()
+    return None if options == RunOptions() else options
+
+
+def show_run_options(options: RunOptions) -> Json:
+    return omit_zero(**{option.field: _shown(getattr(options, option.name)) for option in OPTIONS})
+
+
+def _read_hook(fields: Fields) -> Hook:
+    hook = Hook(
+        command=fields.texts("Command"),
+        user=fields.text("User"),
+        dir=fields.text("Dir"),
+        env=fields.texts("Env"),
+        privileged=fields.flag("Privileged"),
+    )
+    fields.refuse_others()
+    return hook
+
+
+def _shown(value: object) -> object:
+    if isinstance(value, Hook):
+        return omit_zero(
+            Command=list(value.command),
+            User=value.user,
+            Dir=value.dir,
+            Env=list(value.env),
+            Privileged=value.privileged,
+        )
+    return list(map(_shown, value)) if isinstance(value, tuple) else value

@@ -2,9 +2,9 @@
 
 from itertools import islice
 
-from core.cron import Cron
-from core.cron_times import Schedule
 from core.model import CronResult, CronRun, CronStatus, DroppedTimes
+from core.settings.cron import Cron
+from core.settings.cron_times import Schedule
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_time
 
 _NEXT_TIMES = 3

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Meta, Node, StoreObject
-from manager.store import STORED, Event, EventKind
-from manager.watch import Changes
+from manager.state.store import STORED, Event, EventKind
+from manager.streams.watch import Changes
 from pyswarm.daemon.wire.json_types import Json, omit_zero
 from pyswarm.daemon.wire.kinds import SHOWN
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from core.model import Explanation, NodeVerdict, Service, ServiceMode
 from manager.diagnosis import Finding
 from manager.diagnosis.status import ServiceStatus, Slot
-from manager.tasks import is_dead
+from manager.queries.tasks import is_dead
 from pyswarm.daemon.wire.json_types import Json, omit_zero
 
 _MOST_SLOTS = 20

@@ -1,11 +1,11 @@
 """The cluster's images."""
 
-from core.images import reference_of
+from core.docker.images import reference_of
 from core.model import Image
-from manager.images import problems
+from manager.images import findings
 from manager.images.holders import copies_of, wanted_copies
 from manager.images.usage import Users
-from manager.store import View
+from manager.state.store import View
 from pyswarm.daemon.wire.json_types import Json, show_meta, show_time, sorted_by_key
 from pyswarm.daemon.wire.task_spec import show_platform
 
@@ -27,14 +27,14 @@ def show_image(view: View, image: Image, users: Users) -> Json:
         "Holders": [
             {
                 "NodeID": holder.node_id,
-                "Hostname": problems.host_of(view, holder),
-                "State": problems.state_of(view, holder).value,
+                "Hostname": findings.host_of(view, holder),
+                "State": findings.state_of(view, holder).value,
                 "Error": holder.error,
             }
             for holder in image.holders
         ],
         "UsedBy": list(users.get(reference, ())),
-        "Problem": problems.problem_of(view, image),
+        "Problem": findings.problem_of(view, image),
     }
 
 

@@ -20,11 +20,11 @@ from core.model import (
     StoreObject,
     Volume,
 )
-from manager.store import STORED
-from pyswarm.daemon.wire.backup_targets import read_target_spec, show_target
+from manager.state.store import STORED
 from pyswarm.daemon.wire.json_types import Json, show_time
 from pyswarm.daemon.wire.names import api_name
 from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec, show_config, show_secret
+from pyswarm.daemon.wire.volumes import read_target_spec, show_target
 
 T = TypeVar("T", bound=StoreObject)
 

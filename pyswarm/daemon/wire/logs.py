@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 
-from core.log_frames import STDERR, STDOUT
+from core.docker.log_frames import STDERR, STDOUT
 from core.model import LogLine
 from pyswarm.daemon.wire.json_types import show_log_time
 

@@ -11,9 +11,9 @@ from core.model import (
     ReleaseRequest,
     WantedService,
 )
-from core.releases import ACTIVE, NO_LIMIT, Action, Revert
+from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
-from manager.releases import unpacked
+from manager.queries.releases import unpacked
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time
 from pyswarm.daemon.wire.networks import read_network_spec

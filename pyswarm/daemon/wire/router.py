@@ -5,10 +5,10 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from core.model import AcmeSettings, RouterSpec
-from manager.orchestrator.router_keeper import failed_upgrade, problem_of
 from manager.routing.image import build_of, default_image
+from manager.routing.router_keeper import failed_upgrade, problem_of
 from manager.routing.settings import router_of, router_service
-from manager.store import View
+from manager.state.store import View
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, show_meta
 

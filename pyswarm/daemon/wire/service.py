@@ -2,11 +2,7 @@
 
 from dataclasses import replace
 
-from core.autoscale import settings_for
-from core.canary import valid_canary
 from core.clock import SECOND
-from core.cron import valid_cron
-from core.defaults import RESTART_DELAY, STOP_GRACE_PERIOD
 from core.errors import InvalidArgument
 from core.model import (
     CanaryStatus,
@@ -24,6 +20,10 @@ from core.model import (
     UpdateOrder,
     UpdateStatus,
 )
+from core.settings.autoscale import settings_for
+from core.settings.canary import valid_canary
+from core.settings.cron import valid_cron
+from core.settings.defaults import RESTART_DELAY, STOP_GRACE_PERIOD
 from manager.control import TaskCounts
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.start_conditions import is_blocked

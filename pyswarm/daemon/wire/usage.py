@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from core.model import Service
 from core.model.traffic import RouteCounts, RoutingStatus
-from core.routes import valid_routes
+from core.settings.routes import valid_routes
 from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
 from pyswarm.daemon.wire.json_types import Json, show_time
 from worker.usage.report import total

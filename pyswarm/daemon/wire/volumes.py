@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping
 
 from core.model import (
     Availability,
+    BackupTarget,
+    BackupTargetSpec,
     LocalState,
     LocalVolume,
     Node,
@@ -17,12 +19,13 @@ from core.model import (
     VolumeRuns,
     VolumeTransfer,
 )
-from core.volumes import settings_of
-from manager.store import View
-from manager.volumes import binding, problems, transfers
-from manager.volumes.advice import name_of_node
-from manager.volumes.homes import backup_state
-from manager.volumes.runs import Plan, backup_status, interval_at, is_overdue, next_time
+from core.settings.volumes import settings_of
+from manager.queries import bindings
+from manager.queries.nodes import name_of_node
+from manager.state.store import View
+from manager.storage.volumes import problems, transfers
+from manager.storage.volumes.homes import backup_state
+from manager.storage.volumes.runs import Plan, backup_status, interval_at, is_overdue, next_time
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, omit_none, show_meta, show_time, sorted_by_key
 from pyswarm.daemon.wire.names import api_name
@@ -66,7 +69,7 @@ def show_volume(view: View, volume: Volume, now: int) -> Json:
         "Generation": volume.generation,
         "HasData": volume.has_data,
         "Size": local.size if local is not None else 0,
-        "Placement": binding.policy_of(view, volume.labels).value,
+        "Placement": bindings.policy_of(view, volume.labels).value,
         "Labels": sorted_by_key(volume.labels),
         "Problems": problems.of_volume(view, volume, now),
         "Removing": volume.removed or bool(volume.removals),
@@ -95,7 +98,7 @@ def _show_place(view: View, volume: Volume, is_bound: bool) -> Json:
         "Bound": is_bound,
         "NodeID": volume.node_id,
         "Hostname": name_of_node(view, volume.node_id, volume.hostname) if volume.node_id else "",
-        "Services": sorted(service.spec.name for service in binding.users_of(view, volume.spec.name)),
+        "Services": sorted(service.spec.name for service in bindings.users_of(view, volume.spec.name)),
     }
 
 
@@ -183,3 +186,18 @@ def _node_state(node: Node | None) -> str:
 
 def _times(**times: int) -> Json:
     return {key: show_time(at) for key, at in times.items() if at}
+
+
+def read_target_spec(body: object) -> BackupTargetSpec:
+    fields = Fields(body)
+    spec = BackupTargetSpec(fields.text("Name"), fields.labels("Labels"), fields.text("URL"), fields.text("Secret"))
+    fields.refuse_others()
+    return spec
+
+
+def show_target(target: BackupTarget) -> Json:
+    spec = target.spec
+    return {
+        **show_meta(target.id, target.meta),
+        "Spec": {"Name": spec.name, "Labels": sorted_by_key(spec.labels), "URL": spec.url, "Secret": spec.secret},
+    }

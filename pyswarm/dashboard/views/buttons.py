@@ -4,9 +4,9 @@ import hashlib
 import json
 from collections.abc import Sequence
 
-from core.autoscale import LABEL as AUTOSCALE
-from core.routes import ROUTER_NAME
-from core.sidecars import SIDECAR_OF
+from core.settings.autoscale import LABEL as AUTOSCALE
+from core.settings.routes import ROUTER_NAME
+from core.settings.sidecars import SIDECAR_OF
 from pyswarm.client.workloads import main_of
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.autoscale import range_of

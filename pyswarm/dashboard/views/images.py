@@ -1,6 +1,6 @@
 """The list of the images that the cluster stores."""
 
-from core.images import CLUSTER_REGISTRY, engine_name
+from core.docker.images import CLUSTER_REGISTRY, engine_name
 from pyswarm.client.formatting import natural_sort_key, seconds_of
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.figures import show_size

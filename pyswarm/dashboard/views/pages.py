@@ -5,15 +5,14 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.find import find_page
-from pyswarm.dashboard.views.home import home
 from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, cell, link
-from pyswarm.dashboard.views.problems import problem_reads
+from pyswarm.dashboard.views.problems import problem_parts, problem_reads
 from pyswarm.dashboard.views.routes import route_reads, routes_page
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
-from pyswarm.dashboard.views.services import pinned_image
+from pyswarm.dashboard.views.services import pinned_image, services_table
 from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import node_name
@@ -49,6 +48,7 @@ _MAX_MEASURED = 1000
 
 _LOST_SECONDS = 3.0
 """Shorter interruptions, such as a change of the leader, are not shown."""
+_FIRST_SERVICE = "pyswarm service create --name web --replicas 3 --publish 8080:80 nginx"
 
 
 def read_page(address: str) -> Page:
@@ -129,3 +129,13 @@ def _summary(cluster: Cluster) -> list[Json]:
 
 def _share(noun: str, good: int, total: int) -> Json:
     return cell(f"{good:,}/{total:,} {noun}", tone="" if good == total else "busy")
+
+
+def home(context: Context) -> Json:
+    cluster = context.cluster
+    parts = problem_parts(context)
+    if cluster.services:
+        parts.append(services_table(context, cluster.services.values()))
+    else:
+        parts.append({"kind": "empty", "text": "No service runs yet. Create one:", "command": _FIRST_SERVICE})
+    return {"title": "Services", "area": "services", "parts": parts}

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from core.releases import ACTIVE, State
+from core.settings.releases import ACTIVE, State
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
 from pyswarm.dashboard.cluster import Cluster, Json

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 
-from core.routes import PREFIX, is_wildcard
+from core.settings.routes import PREFIX, is_wildcard
 from pyswarm.client.formatting import natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import ERROR, PROGRESS, WARNING
 from pyswarm.client.texts.traffic import error_text, latency_text

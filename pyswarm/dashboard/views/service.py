@@ -2,7 +2,7 @@
 
 import shlex
 
-from core.labels import STACK
+from core.settings.labels import STACK
 from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.autoscale import autoscale_facts, autoscale_reads, load_plots

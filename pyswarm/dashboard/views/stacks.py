@@ -4,7 +4,7 @@ import json
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
-from core.labels import STACK
+from core.settings.labels import STACK
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs

@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from core import engine_swarm
 from core.clock import SECOND
+from core.docker import engine_swarm
 from core.executors import DOCKER_SNAP
 from core.model import tunnels
 from core.ports import DATA_PATH_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT

@@ -14,8 +14,8 @@ import pytest
 
 from core.model.tunnels import PORT
 from core.ports import DATA_PATH_PORT
-from core.routes import ROUTER_NAME
-from manager.backup.sealed import unseal
+from core.settings.routes import ROUTER_NAME
+from manager.state.backup.sealed import unseal
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
 from tests.support.containers import ECHO, SERVER, Container, Talk, containers

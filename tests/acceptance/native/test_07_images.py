@@ -15,7 +15,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 
-from core.oci import digest_of
+from core.docker.oci import digest_of
 from pyswarm.client.deployment.images import pin_image
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host

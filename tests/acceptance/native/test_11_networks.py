@@ -13,7 +13,7 @@ from functools import partial
 
 import pytest
 
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.hardened import REAL_SERVERS
 from tests.support.containers import ANSWER, ECHO, SERVER, Container, Talk, python, task_containers

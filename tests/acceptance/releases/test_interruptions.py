@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from core.releases import ACTIVE
+from core.settings.releases import ACTIVE
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.lab import Cluster, ignoring_errors
 from tests.support.lab_shop import SERVE, Shop, safe_cluster, script, web, with_migration

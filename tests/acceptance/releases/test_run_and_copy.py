@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from core.one_offs import LEASE_SECONDS
+from core.settings.one_offs import LEASE_SECONDS
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.one_offs import compose_file, deploy_shop, jobs

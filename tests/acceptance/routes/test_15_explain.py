@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from core.labels import STACK
+from core.settings.labels import STACK
 from tests.support.lab import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.own_certificates import OwnAuthority
 from tests.support.pebble import PROGRAMS, Pebble, run_pebble

@@ -14,7 +14,7 @@ import aiohttp
 import grpc
 import pytest
 
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster, ignoring_errors, new_hosts
 from tests.support.route_load import route_load

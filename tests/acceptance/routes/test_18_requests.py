@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster, new_hosts
 from tests.support.route_load import route_load

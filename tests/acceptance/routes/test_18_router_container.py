@@ -9,7 +9,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab import Cluster, new_hosts
 from tests.support.routes import create_backend, curl, wait_for_status

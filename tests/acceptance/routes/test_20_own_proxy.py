@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from tests.support.haproxy import certificate
 from tests.support.lab import Cluster, new_hosts, port_in_use
 from tests.support.routes import backend_flags, compose_backend, create_backend, curl, wait_for_status

@@ -4,7 +4,7 @@ import json
 import shutil
 from pathlib import Path
 
-from core.routes import ROUTER_NAME
+from core.settings.routes import ROUTER_NAME
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab_images import engine_images
 from tests.support.route_load import route_load

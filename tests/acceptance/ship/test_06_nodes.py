@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from core import oci
-from core.images import engine_name
+from core.docker import oci
+from core.docker.images import engine_name
 from core.ports import IMAGE_PORTS
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts, port_in_use
 from tests.support.lab_images import (

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from core import oci
+from core.docker import oci
 from core.errors import PyswarmError
 from pyswarm.client.images.upload import store_image
 from pyswarm.common.socket_path import DEFAULT_SOCKET

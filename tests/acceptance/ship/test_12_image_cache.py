@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from core.image_cache import ORIGIN
+from core.docker.image_cache import ORIGIN
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.engine_api import EngineApi
 from tests.support.lab import Cluster, accepts, end, new_hosts

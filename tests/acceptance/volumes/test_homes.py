@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from core.volumes import PLACEMENT, SHARING
+from core.settings.volumes import PLACEMENT, SHARING
 from tests.support.databases import DATA, IMAGE, PASSWORD, Database, create_postgres, postgres_cluster, postgres_flags
 from tests.support.lab import HOST_NETWORK, SILENCE, Cluster
 from tests.support.volumes import (

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from core.volumes import BACKUP_MODE
+from core.settings.volumes import BACKUP_MODE
 from tests.support.backup_node import backup_node_on, is_of_one_moment
 from tests.support.engine import PrivateEngine
 from tests.support.file_trees import mounted

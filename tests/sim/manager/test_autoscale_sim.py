@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
-from manager.autoscaler import decision
 from manager.control import services
+from manager.workloads.autoscaler import decision
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.autoscale_run import AutoscaleSimulation
 from tests.support.cluster_sim.run import run_seed

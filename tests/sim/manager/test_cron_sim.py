@@ -3,7 +3,7 @@
 import pytest
 
 from core.model import CronResult
-from manager.orchestrator import cron
+from manager.workloads import cron
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.cron_run import CronSimulation
 

@@ -17,7 +17,7 @@ import structlog
 from core.errors import Unavailable
 from core.model import Node, NodeState, Task, TaskState
 from core.timing import timing
-from manager.store import Commit, EventKind
+from manager.state.store import Commit, EventKind
 from tests.support.large_cluster import ADDRESSES, Costs, LargeCluster
 from tests.support.programs import ProgramLoop
 

@@ -3,7 +3,7 @@
 import pytest
 
 from core.model import Node
-from manager import path_access
+from manager.queries import paths
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.path_run import NETWORK, PathSimulation
 
@@ -21,10 +21,10 @@ def test_tasks_use_a_network_filesystem_on_several_nodes() -> None:
 
 
 def test_simulation_notices_a_start_on_an_empty_folder(monkeypatch: pytest.MonkeyPatch) -> None:
-    def admits(use: path_access.Use, node: Node) -> bool:
-        state = use.stored and path_access.state_on(node, use.stored)
+    def admits(use: paths.Use, node: Node) -> bool:
+        state = use.stored and paths.state_on(node, use.stored)
         return state is not None and state.exists
 
-    monkeypatch.setattr(path_access, "admits", admits)
+    monkeypatch.setattr(paths, "admits", admits)
     with pytest.raises(AssertionError, match="starts without the rows"):
         _ = [PathSimulation(seed).run() for seed in range(10)]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from core.releases import ACTIVE, State
+from core.settings.releases import ACTIVE, State
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.release_run import ReleaseSimulation
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from manager.orchestrator import sidecars
 from manager.scheduler import scheduler
+from manager.workloads import sidecars
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.group_run import GroupSimulation
 

@@ -11,15 +11,15 @@ from core.model import ContainerStatus, NodeDescription, NodeVolumes, Task, Task
 from core.model.secrets_and_configs import key_of, references_of
 from manager.dispatcher import nodes
 from manager.dispatcher.assignments import NodeAssignments
-from manager.dispatcher.volumes import with_volumes
-from manager.distribution.network_state import NodeNetworks
-from manager.volumes.orders import orders_for
+from manager.networks.network_state import NodeNetworks
+from manager.storage.feed import with_volumes
+from manager.storage.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.networks import HeldNetworks
 from tests.support.cluster_sim.volume_agent import VolumeAgent
 from tests.support.small_cluster import Writer
-from worker.machine import Call, Observed, Step, failed, next_step, succeeded, updated
+from worker.executor.machine import Call, Observed, Step, failed, next_step, succeeded, updated
 from worker.volumes.interfaces import VolumeError
 
 if TYPE_CHECKING:

@@ -11,12 +11,12 @@ from collections import defaultdict
 from dataclasses import replace
 from random import Random
 
-from core.autoscale import LABEL, settings_for
 from core.clock import SECOND
 from core.model import Service, Task, TaskState
-from manager.autoscaler.readings import TaskLoad
+from core.settings.autoscale import LABEL, settings_for
 from manager.orchestrator.update_status import is_unfinished
-from manager.store import Commit, EventKind
+from manager.state.store import Commit, EventKind
+from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.cluster_sim.failures import Failures
 from tests.support.cluster_sim.run import Simulation
 from tests.support.cluster_sim.users import Users

@@ -8,10 +8,10 @@ from dataclasses import replace
 from random import Random
 
 from core.clock import SECOND
-from core.cron import CRON
 from core.model import CronResult, Node, NodeState, Placement, RestartPolicy, Service, ServiceMode, ServiceSpec, Task
+from core.settings.cron import CRON
 from manager.orchestrator.restart import may_still_run
-from manager.store import Commit, EventKind
+from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.users import ZONES

@@ -4,8 +4,8 @@ from dataclasses import replace
 from random import Random
 
 from manager.control.networks import remove_network
-from manager.ingress_network import create_ingress_network
-from manager.store import Transaction
+from manager.queries.ingress_network import create_ingress_network
+from manager.state.store import Transaction
 from tests.support.cluster_sim.run import Simulation
 
 ENCRYPTED_SHARE = 0.7

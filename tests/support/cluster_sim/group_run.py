@@ -27,9 +27,9 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
-from core.sidecars import SIDECAR_OF
+from core.settings.sidecars import SIDECAR_OF
 from manager.orchestrator.update_status import is_unfinished
-from manager.store import Commit, EventKind, View
+from manager.state.store import Commit, EventKind, View
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.log_rules import is_live

@@ -5,14 +5,14 @@ from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.codec import encode, unpack_tasks
-from core.images import images_of, ticket_for
+from core.docker.images import images_of, ticket_for
 from core.model import Image, ImageOrder, ImageOrders, ImageStatus, NodeDescription, NodeImages, TaskState
-from manager.dispatcher.images import NodeImageOrders
+from manager.images.node_orders import NodeImageOrders
 from manager.images.orders import holder_of, record_status
 from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
 from tests.support.small_cluster import Writer
-from worker.machine import Call, Step
+from worker.executor.machine import Call, Step
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.world import World

@@ -13,12 +13,12 @@ from contextlib import suppress
 from dataclasses import replace
 from random import Random
 
+from core.docker.images import images_of, reference_of
 from core.errors import FailedPrecondition
-from core.images import images_of, reference_of
 from core.model import Image, ImageSpec, NodeState, ServiceMode, TaskSpec, TaskState
-from manager.dispatcher.images import ImageChanges
 from manager.images import catalog
-from manager.store import Commit, EventKind, View
+from manager.images.node_orders import ImageChanges
+from manager.state.store import Commit, EventKind, View
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.image_agent import ImageAgent
 from tests.support.cluster_sim.run import Simulation

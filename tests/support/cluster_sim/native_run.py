@@ -4,7 +4,7 @@ from dataclasses import replace
 from random import Random
 
 from core.model import LogDriver, ServiceMode, Task, TaskSpec, TaskState
-from manager.store import Commit
+from manager.state.store import Commit
 from tests.support.cluster_sim.run import Simulation
 from tests.support.cluster_sim.users import Users
 

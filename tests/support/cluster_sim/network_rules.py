@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, Task, TaskState
 from core.model.network import is_encrypted
-from manager.distribution.acks import LIMIT
-from manager.store import Event, EventKind
+from manager.networks.acks import LIMIT
+from manager.state.store import Event, EventKind
 from tests.support.cluster_sim.tunnels import check_tunnels
 
 if TYPE_CHECKING:

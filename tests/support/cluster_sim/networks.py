@@ -9,8 +9,8 @@ from core.codec import load
 from core.model import NetworkPeer, NetworkUpdate, NodeState
 from core.model.network import is_encrypted
 from core.model.tunnels import TunnelReport
-from manager.distribution.network_state import NodeNetworks
-from manager.distribution.network_sync import NetworkSync
+from manager.networks.network_feed import NetworkSync
+from manager.networks.network_state import NodeNetworks
 from tests.support.cluster_sim.tunnels import NodeKeys, allow_switch, store_report
 
 if TYPE_CHECKING:

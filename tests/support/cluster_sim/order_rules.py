@@ -2,8 +2,8 @@
 
 from core.model import Service, Task, TaskState, UpdateState
 from manager.orchestrator.ordered import is_ordered
-from manager.store import Commit, Event, Store
-from manager.tasks import is_dirty
+from manager.queries.tasks import is_dirty
+from manager.state.store import Commit, Event, Store
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.updates import replacements
 

@@ -20,7 +20,7 @@ from core.model import (
     Task,
     UpdateOrder,
 )
-from core.paths import PATHS
+from core.settings.paths import PATHS
 from manager.orchestrator.update_status import is_unfinished
 from tests.support.cluster_sim.agent import SimAgent
 from tests.support.cluster_sim.failures import Failures, end_failures

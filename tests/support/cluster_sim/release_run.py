@@ -24,17 +24,17 @@ from core.model import (
     TaskState,
     UpdateConfig,
 )
-from core.releases import ACTIVE, Revert, State
+from core.settings.releases import ACTIVE, Revert, State
 from manager.control.releases.steps import cancel_release
 from manager.orchestrator.restart import may_still_run
-from manager.releases import active_release, changed_services, newest_release, services_of, unpacked
-from manager.store import Commit, EventKind
+from manager.queries.releases import active_release, changed_services, newest_release, services_of, unpacked
+from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.world import World
 from tests.support.releases import SAFE_UPDATE, migration, request_for, server, submit
-from worker.machine import Call, Step
+from worker.executor.machine import Call, Step
 
 _MIGRATES, _FAILS, _FLAKY = "migrates:1", "fails:1", "flaky:1"
 _LONGEST_RELEASE = 30 * 60

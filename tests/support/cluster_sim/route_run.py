@@ -12,20 +12,20 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-from core import canary, routes
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import RestartCondition, RestartPolicy, Service, ServiceMode, ServiceSpec, Task, TaskSpec, TaskState
 from core.model.routes import Route
 from core.model.secrets_and_configs import key_of, references_of
 from core.model.traffic import RouteCounts
-from manager.control.canaries import promote_service
-from manager.control.router import update_router
-from manager.distribution.route_servers import server_of
+from core.settings import canary, routes
 from manager.orchestrator.update_status import CANARY_FAILED
+from manager.routing.canary_checks import promote_service
+from manager.routing.router_commands import update_router
+from manager.routing.servers import server_of
 from manager.routing.settings import router_of, router_service
 from manager.routing.traffic import ServiceTraffic
-from manager.store import Commit, EventKind
+from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures
 from tests.support.cluster_sim.log_rules import is_live

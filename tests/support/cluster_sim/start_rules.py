@@ -3,7 +3,7 @@
 from collections import defaultdict
 
 from core.model import DependencyCondition, Service, ServiceDependency, ServiceMode, Task, TaskState
-from manager.store import Commit, Slot, Store, slot_of
+from manager.state.store import Commit, Slot, Store, slot_of
 
 
 class StartRules:

@@ -21,8 +21,8 @@ from core.model import (
     Volume,
 )
 from core.model.secrets_and_configs import key_of, references_of
-from core.volumes import without_volume_settings
-from manager.store import Commit, EventKind, Slot, slot_of
+from core.settings.volumes import without_volume_settings
+from manager.state.store import Commit, EventKind, Slot, slot_of
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.log_rules import is_live, is_rebalanced
 from tests.support.cluster_sim.updates import config_of, is_good, is_usable

@@ -8,7 +8,7 @@ from core.model.network import is_encrypted
 from core.model.tunnels import KEY_SIZE, Tunnel, TunnelReport
 from manager.allocator.tunnels import check_report, with_report, with_switch
 from manager.dispatcher.nodes import update
-from manager.store import Transaction
+from manager.state.store import Transaction
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.world import World

@@ -6,10 +6,10 @@ A slot is the number of a replica or, in a global service, the ID of a node.
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from core.canary import valid_canary
 from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateOrder, UpdateState
+from core.settings.canary import valid_canary
 from manager.orchestrator.ordered import is_ordered, waits_for_slot
-from manager.store import Event, EventKind, Slot, Store, slot_of
+from manager.state.store import Event, EventKind, Slot, Store, slot_of
 from tests.support.cluster_sim.volume_rules import is_stopped_for_volume
 
 _ROLLBACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)

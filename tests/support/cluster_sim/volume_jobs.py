@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from core.clock import SECOND
 from core.model import BackupSnapshot, CopyKind, VolumeJob, VolumeJobKind, VolumeJobStatus
 from core.model.volumes import INCOMING, LATEST, STANDBY
-from core.volumes import BackupMode, settings_of
+from core.settings.volumes import BackupMode, settings_of
 from tests.support.cluster_sim import images
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import Copy, Marker, is_wanted

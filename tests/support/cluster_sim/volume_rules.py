@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.model import Availability, BackupTarget, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
-from core.volumes import MOVE_ON_DRAIN, BackupState, Policy, settings_of
-from manager.store import Commit, EventKind, View
-from manager.tasks import is_live
-from manager.volumes import problems
-from manager.volumes.binding import claimants, policy_of
-from manager.volumes.homes import backup_state
-from manager.volumes.transfers import job_id
+from core.settings.volumes import MOVE_ON_DRAIN, BackupState, Policy, settings_of
+from manager.queries.bindings import claimants, policy_of
+from manager.queries.tasks import is_live
+from manager.state.store import Commit, EventKind, View
+from manager.storage.volumes import problems
+from manager.storage.volumes.homes import backup_state
+from manager.storage.volumes.transfers import job_id
 from tests.support.cluster_sim.volume_agent import VolumeAgent, names_of
 from tests.support.cluster_sim.volume_jobs import location
 from tests.support.small_cluster import Writer

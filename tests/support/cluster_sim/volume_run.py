@@ -4,7 +4,7 @@ from random import Random
 
 from core.clock import SECOND
 from core.model import Volume
-from manager.store import Commit
+from manager.state.store import Commit
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.order_rules import OrderRules
 from tests.support.cluster_sim.run import Simulation

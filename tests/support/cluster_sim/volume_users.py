@@ -25,13 +25,13 @@ from core.model import (
     VolumeOptions,
 )
 from core.model.volumes import STANDBY
-from core.volumes import BACKUP, BACKUP_MODE, MOVE_ON_DRAIN, PLACEMENT, SHARING, BackupMode, Policy, Sharing
-from core.volumes import STANDBY as STANDBY_LABEL
+from core.settings.volumes import BACKUP, BACKUP_MODE, MOVE_ON_DRAIN, PLACEMENT, SHARING, BackupMode, Policy, Sharing
+from core.settings.volumes import STANDBY as STANDBY_LABEL
 from manager.control import secrets_and_configs
 from manager.control.validation import validate_service_spec
 from manager.orchestrator.ordered import ORDERED
-from manager.store import Transaction
-from manager.volumes import commands
+from manager.state.store import Transaction
+from manager.storage.volumes import commands
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.users import Users

@@ -14,7 +14,7 @@ import psutil
 import pytest
 
 from core.clock import MILLISECOND, SECOND
-from core.image_archive import read_archive
+from core.docker.image_archive import read_archive
 from core.model import (
     FileTarget,
     HealthCheck,

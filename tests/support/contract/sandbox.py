@@ -28,7 +28,7 @@ from worker.executor.containers import Container, Containers, Running
 from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
 from worker.executor.native.images.podman import podman_command
-from worker.secrets_and_configs import SecretsAndConfigs
+from worker.executor.secrets_and_configs import SecretsAndConfigs
 
 _RESTARTS = (
     cases.restarted_daemon_finds_containers_exit_codes_and_output,

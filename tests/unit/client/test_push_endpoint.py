@@ -3,8 +3,8 @@
 from contextlib import closing
 from http.client import HTTPConnection
 
-from core.image_archive import BlobFolder
-from core.oci import digest_of
+from core.docker.image_archive import BlobFolder
+from core.docker.oci import digest_of
 from pyswarm.common.builds.push_endpoint import push_endpoint
 
 UPLOAD = "/v2/pyswarm-build/blobs/uploads/1"

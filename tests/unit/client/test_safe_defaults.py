@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from core import ready
 from core.clock import SECOND
-from core.volumes import SHARING
+from core.settings import ready
+from core.settings.volumes import SHARING
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Json

@@ -1,7 +1,7 @@
 import pytest
 
 from core.errors import FailedPrecondition
-from core.labels import STOPPED
+from core.settings.labels import STOPPED
 from manager.control.validation import validate_service_spec
 from pyswarm.client.stopping import is_stopped, origin_of, resumed, stopped
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec

@@ -1,7 +1,7 @@
 import pytest
 
-from core.backup_credentials import parse
 from core.errors import InvalidArgument
+from core.settings.backup_credentials import parse
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

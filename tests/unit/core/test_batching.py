@@ -1,6 +1,6 @@
 """Small messages of a session are combined, and separated again."""
 
-from core.batching import batch, unbatch
+from core.transport.batching import batch, unbatch
 from proto import dispatcher_pb2 as pb
 
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 from structlog import DropEvent
 
-from core.log_repeats import RepeatLimit
+from core.logs import RepeatLimit
 
 _PROGRAM = """
 import asyncio, gc, logging, sys, threading, warnings

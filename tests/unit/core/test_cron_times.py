@@ -5,7 +5,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from core.clock import SECOND
-from core.cron import schedule_of
+from core.settings.cron import schedule_of
 
 YEAR = range(1_767_225_600, 1_798_761_600, 900)
 """Each quarter of an hour in 2026, in seconds."""

@@ -3,7 +3,6 @@
 import pytest
 
 from core.clock import SECOND
-from core.defaults import without_defaults
 from core.model import (
     BindOptions,
     ContainerSpec,
@@ -21,6 +20,7 @@ from core.model import (
     TmpfsOptions,
     VolumeOptions,
 )
+from core.settings.defaults import without_defaults
 
 
 def container(**fields):

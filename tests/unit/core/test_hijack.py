@@ -3,7 +3,7 @@
 import asyncio
 import socket
 
-from core.hijack import take_over
+from core.transport.hijack import take_over
 from tests.support.waiting import eventually
 
 

@@ -7,9 +7,9 @@ import tarfile
 
 import pytest
 
-from core import oci
+from core.docker import oci
+from core.docker.image_archive import read_archive
 from core.errors import InvalidArgument
-from core.image_archive import read_archive
 
 LAYER = b"layer"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from core.images import registry_of
+from core.docker.images import registry_of
 
 
 @pytest.mark.parametrize(

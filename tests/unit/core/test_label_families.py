@@ -1,7 +1,7 @@
 import pytest
 
 from core.errors import InvalidArgument
-from core.label_families import InvalidLabel, read_family
+from core.settings.label_families import InvalidLabel, read_family
 
 
 def number(text):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from core.log_frames import STDERR, STDOUT, FrameParser, framed
+from core.docker.log_frames import STDERR, STDOUT, FrameParser, framed
 
 STREAM = b"\x01\0\0\0\0\0\0\x04out\n" + b"\x01\0\0\0\0\0\0\0" + b"\x02\0\0\0\0\0\x01\x00" + b"e" * 256
 FRAMES = [(STDOUT, b"out\n"), (STDOUT, b""), (STDERR, b"e" * 256)]

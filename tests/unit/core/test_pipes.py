@@ -3,7 +3,7 @@ import os
 
 import uvloop
 
-from core.pipes import reading
+from core.transport.pipes import reading
 
 
 def test_all_data_is_read_up_to_the_end():

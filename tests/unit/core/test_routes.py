@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from core.errors import InvalidArgument
 from core.model import TaskSpec
 from core.model.routes import Route
-from core.routes import (
+from core.settings.routes import (
     KEYS,
     ROUTER_RUNTIME,
     is_router,

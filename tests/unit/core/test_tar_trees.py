@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from core.tar_trees import CONTENT, pack, unpack
+from core.docker.tar_trees import CONTENT, pack, unpack
 
 FILE, FOLDER, LINK, HARD_LINK = tarfile.REGTYPE, tarfile.DIRTYPE, tarfile.SYMTYPE, tarfile.LNKTYPE
 

@@ -2,7 +2,7 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.volumes import (
+from core.settings.volumes import (
     BACKUP,
     PLACEMENT,
     STANDBY,

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.daemon.watchdog import Watchdog
+from pyswarm.daemon.main import Watchdog
 
 DAEMON = """
 import asyncio, os, sys, time
-from pyswarm.daemon.watchdog import Watchdog
+from pyswarm.daemon.main import Watchdog
 
 def hang():
     print("NOTIFY_SOCKET" in os.environ, flush=True)

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.model import Image, NodeState, NodeStatus
-from manager.diagnosis.images import of_images
+from manager.images.findings import of_images
 from manager.images.usage import users_by_image
 from pyswarm.daemon.wire.explanation import show_finding
 from pyswarm.daemon.wire.images import show_image

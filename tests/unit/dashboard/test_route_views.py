@@ -1,6 +1,6 @@
 """What the pages show about routes."""
 
-from core.labels import STACK
+from core.settings.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
 from tests.support.dashboard_data import cluster, node, service, task

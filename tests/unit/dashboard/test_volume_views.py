@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from core.labels import STACK
+from core.settings.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
 from tests.support.dashboard_data import (

@@ -16,7 +16,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import NotFound, NotLeader, PermissionDenied, PyswarmError, Unauthenticated
 from core.model import Role
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity import access
 from identity.access import AccessInterceptor, peer_identity, required_access
 from identity.credentials import Credentials

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 
-from core import bulk
+from core.transport import bulk
 from tests.support.relays import relays
 
 PREAMBLE = bulk.PREFIX.ljust(bulk.PREAMBLE_SIZE, b"0")

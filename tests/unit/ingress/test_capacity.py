@@ -2,7 +2,7 @@
 
 import pytest
 
-from core.client_addresses import source_of_address
+from core.transport.client_addresses import source_of_address
 from ingress.io.capacity import SourceCapacity
 
 

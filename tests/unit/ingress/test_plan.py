@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
 from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
-from core.port_handover import STILL_BOUND, TAKEN_OVER
+from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
 from ingress.kernel.ages import Ages, seconds_to_next_start
 from ingress.plan import (
     EMPTY,

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from core import ready
 from core.errors import InvalidArgument
 from core.model import (
     NetworkAddress,
@@ -20,6 +19,7 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
+from core.settings import ready
 from manager.control.validation import validate_service_spec
 from manager.diagnosis import Code, Severity, of_service, of_task
 from tests.support.small_cluster import SmallCluster, spec

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from core.model import Role
-from manager.store import Store
+from manager.state.store import Store
 from raft import open_member
 from tests.support.certificates import Issuer
 

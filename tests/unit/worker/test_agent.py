@@ -18,8 +18,8 @@ from proto import model_pb2
 from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
 from worker.database import MemoryDatabase
-from worker.keeper import LONGEST_PAUSE
 from worker.node_watch import ENGINE_GRACE, PERIOD
+from worker.session.keeper import LONGEST_PAUSE
 
 S = TaskState
 

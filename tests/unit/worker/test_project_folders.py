@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.project_files import ROOT
+from core.docker.project_files import ROOT
 from tests.support.file_operations import Died, counted
 from worker.project_files import folders as module
 from worker.project_files.folders import Folders

@@ -5,9 +5,9 @@ import secrets
 import shutil
 from dataclasses import replace
 
+from core.docker.system_mounts import system_mounts
 from core.errors import FailedPrecondition, Unavailable
 from core.model import NodeDescription
-from core.system_mounts import system_mounts
 from worker.engine.calls import Engine, EngineError, EngineGone
 from worker.executor.backend import BackendSettings
 from worker.executor.docker.bridges import DockerBridges

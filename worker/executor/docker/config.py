@@ -25,7 +25,7 @@ from core.model import (
     TmpfsOptions,
     VolumeOptions,
 )
-from core.one_offs import first_size, is_one_off
+from core.settings.one_offs import first_size, is_one_off
 from worker.executor.docker.health import health_config
 from worker.executor.docker.run_options import UNCONFINED_PATHS, host_options
 from worker.executor.labels import host_ports, task_labels, task_variables

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from core.errors import FailedPrecondition
 from core.logs import logger
 from core.model import LogOptions, RunOptions, Task
-from core.ready import valid_settings
+from core.settings.ready import valid_settings
 from worker.engine.calls import EngineError, Object, ignoring
 from worker.executor.containers import (
     OUT_OF_MEMORY,

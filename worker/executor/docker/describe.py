@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from core import engine_swarm
+from core.docker import engine_swarm
 from core.model import GenericResource, NodeDescription, Platform, Plugin, Resources
-from core.run_options import CDI, GPU, runtime_feature
+from core.settings.run_options import CDI, GPU, runtime_feature
 from worker.engine.calls import Engine
-from worker.network.routes import summarized
+from worker.network.host_subnets import summarized
 
 GPU_PROGRAMS = ("nvidia-container-runtime-hook", "nvidia-cdi-hook", "amd-container-runtime")
 """The engine does not report whether it offers GPUs. It does so if it finds one of these programs."""

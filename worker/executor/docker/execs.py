@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
 
-from core.log_frames import STDERR, FrameParser
+from core.docker.log_frames import STDERR, FrameParser
 from core.model import Hook
 from worker.engine.calls import Engine, EngineError
 from worker.executor.execs import ExecState, UnknownExec

@@ -14,9 +14,9 @@ from http import HTTPStatus
 from itertools import accumulate
 from pathlib import Path
 
+from core.docker.oci import digest_of
 from core.errors import FailedPrecondition
 from core.logs import logger
-from core.oci import digest_of
 from worker import programs
 from worker.engine.calls import Engine, EngineError, Object, ignoring
 from worker.executor.labels import TASK_LABEL

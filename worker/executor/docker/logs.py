@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from core.clock import SECOND
-from core.log_frames import STDERR, SYSTEM, FrameParser
+from core.docker.log_frames import STDERR, SYSTEM, FrameParser
 from core.model import LogOptions
 from worker.executor.containers import LogEntry
 from worker.task_errors import TaskError

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from core.model import RunOptions
-from core.run_options import CDI, host_devices, is_cdi_name, parse_gpus
+from core.settings.run_options import CDI, host_devices, is_cdi_name, parse_gpus
 from worker.task_errors import TaskError
 
 UNCONFINED_PATHS = "systempaths=unconfined"

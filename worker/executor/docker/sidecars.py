@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from core.sidecars import IPC, NETWORK, PID, VOLUMES_READ_ONLY
+from core.settings.sidecars import IPC, NETWORK, PID, VOLUMES_READ_ONLY
 from worker.executor.containers import NewContainer
 from worker.executor.sharing import is_inherited, normal_target, shares
 from worker.volumes.engine import VOLUME_LABEL

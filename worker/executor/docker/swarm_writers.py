@@ -4,10 +4,10 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from core.engine_swarm import owns_container
+from core.docker.engine_swarm import owns_container
 from core.model import MountType, Task
-from core.paths import is_data
-from core.socket_mounts import normal_path
+from core.settings.paths import is_data
+from core.settings.socket_mounts import normal_path
 from worker.engine.calls import Engine, EngineError
 from worker.task_errors import BlockedError
 

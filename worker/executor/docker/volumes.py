@@ -7,7 +7,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
-from core.volumes import options_digest
+from core.settings.volumes import options_digest
 from worker.engine.calls import Engine, container_root, ignoring
 from worker.executor.docker.sidecars import unnamed_volumes
 from worker.executor.docker.table import OVERLAP, task_of

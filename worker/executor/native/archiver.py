@@ -17,8 +17,8 @@ import zlib
 from datetime import UTC, datetime
 from pathlib import Path
 
+from core.docker.tar_trees import CONTENT, pack, reason_of, root_name, unpack
 from core.linux.inside_root import opened_inside
-from core.tar_trees import CONTENT, pack, reason_of, root_name, unpack
 
 _GO_MODES = {stat.S_IFDIR: 1 << 31, stat.S_IFLNK: 1 << 27, stat.S_IFIFO: 1 << 25, stat.S_IFREG: 0}
 _GO_DEVICE = 1 << 26

@@ -4,17 +4,21 @@ import asyncio
 import os
 from functools import partial
 
+import psutil
+
+from core.executors import EXECUTOR_LABEL, NATIVE
 from core.faults import keep_all_running
-from core.model import NodeDescription
+from core.model import GenericResource, NodeDescription, Platform, Plugin, Resources
+from core.settings.engine_needs import NATIVE_LOG_OPTIONS
 from worker import programs
 from worker.executor.backend import BackendSettings
 from worker.executor.native import execs, logs
 from worker.executor.native.containers import NativeContainers
-from worker.executor.native.describe import description
 from worker.executor.native.images.store import NativeImages
 from worker.executor.native.network.host import HostNetwork
 from worker.executor.native.network.tasks import TaskNetworks
 from worker.executor.native.pauses import NativePauses
+from worker.executor.native.runtime import find_runtime
 from worker.executor.native.volume_engine import NativeVolumes
 from worker.executor.native.volumes.tasks import TaskVolumes
 
@@ -64,3 +68,18 @@ async def _is_host_stopping() -> bool:
         return False
     output, _ = await programs.run("systemctl", "is-system-running")
     return output.strip() == "stopping"
+
+
+def description(generic: tuple[GenericResource, ...]) -> NodeDescription:
+    """Return the node's description. Raises TaskError if a program is missing."""
+    find_runtime()
+    host = os.uname()
+    nano_cpus = len(os.sched_getaffinity(0)) * 10**9
+    return NodeDescription(
+        hostname=host.nodename,
+        platform=Platform(architecture=host.machine, os=host.sysname.lower()),
+        resources=Resources(nano_cpus=nano_cpus, memory_bytes=psutil.virtual_memory().total, generic=generic),
+        engine_version=NATIVE,
+        engine_labels={EXECUTOR_LABEL: NATIVE},
+        plugins=(*(Plugin("Log", name) for name in sorted(NATIVE_LOG_OPTIONS)), Plugin("Volume", "local")),
+    )

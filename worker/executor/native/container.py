@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from core.model import Mount, Task
-from core.ready import valid_settings
+from core.settings.ready import valid_settings
 from worker.executor.containers import Container
 from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.folder import TaskFolder

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any
 
 from core.clock import SECOND
-from core.defaults import grace_period
 from core.faults import keep_running
 from core.files import make_private_folder
 from core.logs import logger
 from core.model import LogOptions, MountType, RunOptions, Task
+from core.settings.defaults import grace_period
 from worker.executor.containers import (
     OUT_OF_MEMORY,
     Container,

@@ -16,7 +16,7 @@ from typing import Any
 
 from core.logs import logger
 from core.model import RunOptions
-from core.sidecars import NETWORK
+from core.settings.sidecars import NETWORK
 from worker.executor.native import logs, monitor, mounts, process, sidecars
 from worker.executor.native.compiled_filters import CompiledFilters
 from worker.executor.native.confinement.build import build_config

@@ -13,7 +13,7 @@ import socket
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from core.one_offs import is_one_off
+from core.settings.one_offs import is_one_off
 from worker.executor.native import process
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.folder import TaskFolder

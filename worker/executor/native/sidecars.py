@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from core.model import Mount, MountType
-from core.sidecars import IPC, PID, VOLUMES_READ_ONLY
+from core.settings.sidecars import IPC, PID, VOLUMES_READ_ONLY
 from worker.executor.containers import NewContainer
 from worker.executor.native.confinement.mounts import NETWORK_FILES, SHM
 from worker.executor.native.container import NativeContainer

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from core.files import make_private_folder
 from core.model import MountType
-from core.volumes import options_digest
+from core.settings.volumes import options_digest
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.containers import NativeContainers
 from worker.executor.native.records import Status

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
 from core.errors import PyswarmError
-from core.labels import STACK_RECORD
+from core.settings.labels import STACK_RECORD
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from core.canary import valid_canary
 from core.levels import WITH_STACK_HEADER
+from core.settings.canary import valid_canary
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.groups import groups_to_send
 from pyswarm.client.deployment.reporter import Reporter

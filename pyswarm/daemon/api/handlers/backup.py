@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
+from core.docker.images import reference_of
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
-from core.images import reference_of
 from core.logs import logger
 from core.model import Image
-from manager.backup import BlobData
+from manager.state.backup import BlobData
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.image_push import BlobsMissing, make_local
 from pyswarm.daemon.http.request import NODE, control, flag

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
+from core.docker.images import MAX_BLOB
 from core.errors import InvalidArgument, ResourceExhausted, Unavailable
-from core.images import MAX_BLOB
 from core.model import Image
 from core.units import format_size
 from manager.images.catalog import source_of

@@ -4,10 +4,10 @@ from aiohttp import web
 
 from core.model import Certificate, CertificateSpec, Service
 from core.model.certificates import ROOT
-from core.routes import valid_routes
-from manager.certificates.choice import name_for
-from manager.certificates.keeper import names_needed_by
-from manager.store import View
+from core.settings.routes import valid_routes
+from manager.routing.certificates.choice import name_for
+from manager.routing.certificates.keeper import names_needed_by
+from manager.state.store import View
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.request import control, filters, new_request_id
 from pyswarm.daemon.http.response import done, list_response

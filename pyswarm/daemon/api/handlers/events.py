@@ -14,7 +14,7 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.logs import logger
 from manager.control.api import ControlApi
-from manager.watch import NEVER, Selector
+from manager.streams.watch import NEVER, Selector
 from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.api.event_filter import LOCAL, SWARM, EventFilter
 from pyswarm.daemon.http.errors import rpc

@@ -8,7 +8,7 @@ from core.clock import SECOND
 from core.errors import NotFound
 from core.model import Certificate, HostPath, Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
-from manager.watch import Selector
+from manager.streams.watch import Selector
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.history.entries import Entry
 from pyswarm.daemon.api.history.timeline import Stored, history

@@ -2,8 +2,8 @@
 
 from aiohttp import web
 
+from core.docker.images import KEPT_BUILDS, MIN_AGE, reference_of
 from core.errors import InvalidArgument
-from core.images import KEPT_BUILDS, MIN_AGE, reference_of
 from core.model import Image
 from manager.control.filters import filter_objects
 from manager.images.catalog import find_image, stored_size

@@ -5,8 +5,8 @@ from contextlib import aclosing
 
 from aiohttp import web
 
+from core.docker.log_frames import SYSTEM, error_text, framed
 from core.errors import InvalidArgument, NotFound, PyswarmError
-from core.log_frames import SYSTEM, error_text, framed
 from core.logs import logger
 from core.model import LogLine, LogOptions, Task
 from pyswarm.daemon.http.errors import rpc

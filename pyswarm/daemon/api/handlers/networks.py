@@ -7,11 +7,11 @@ from aiohttp import web
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from core.model import AttachedContainer, Network
-from manager.attachments.changes import not_attachable
 from manager.control.filters import filter_networks
-from manager.control.lookup import find_network_in
 from manager.control.networks import check_new_network, uses
 from manager.control.validation import validate_network_spec
+from manager.networks.attachments import not_attachable
+from manager.queries.lookup import find_network_in
 from pyswarm.common.http import json_response, parse_json, read_body
 from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag, new_request_id

@@ -7,7 +7,7 @@ from typing import Any
 
 from aiohttp import web
 
-from manager.store import Kind
+from manager.state.store import Kind
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, new_request_id

@@ -3,10 +3,10 @@
 from aiohttp import web
 
 from core.model import HostPath, HostPathSpec
-from manager.path_access import admits, users_of
-from manager.paths.advice import problem_of
-from manager.store import View
-from manager.volumes.homes import hostname_of
+from manager.queries.nodes import hostname_of
+from manager.queries.paths import admits, users_of
+from manager.state.store import View
+from manager.storage.paths.advice import problem_of
 from pyswarm.common.http import read_body
 from pyswarm.daemon.http.request import control, flag, new_request_id
 from pyswarm.daemon.http.response import done, list_response

@@ -6,12 +6,12 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from aiohttp import web
 
-from core.duplex import run_together
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unavailable
 from core.logs import logger
 from core.model import Task
-from core.streams import Stream
-from manager.streams import Streams
+from core.transport.duplex import run_together
+from core.transport.streams import Stream
+from manager.streams.node_streams import Streams
 from proto.streams_pb2 import PortConnection, StreamRequest
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.audit import log_connection

@@ -7,12 +7,19 @@ from aiohttp import web
 
 from core.errors import NotFound
 from core.model import Release, ReleaseRequest, Service
-from core.releases import Outcome, Progress, State
+from core.settings.releases import Outcome, Progress, State
 from core.units import format_size
 from manager.control.releases.progress import Judge, Verdict
 from manager.diagnosis import Finding, in_order, of_task
-from manager.releases import changed_services, differing_services, releases_of, restorable, services_of, unpacked
-from manager.store import View
+from manager.queries.releases import (
+    changed_services,
+    differing_services,
+    releases_of,
+    restorable,
+    services_of,
+    unpacked,
+)
+from manager.state.store import View
 from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.services import warnings_about

@@ -8,7 +8,7 @@ from aiohttp import web
 from core.errors import OutOfSequence
 from core.model import Router
 from manager.control.api import ControlApi
-from manager.orchestrator.router_keeper import awaits_image
+from manager.routing.router_keeper import awaits_image
 from manager.routing.settings import router_of
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.author import author

@@ -4,18 +4,18 @@ import asyncio
 
 from aiohttp import web
 
-from core.labels import STACK
 from core.model import Service
 from core.model.routes import Route
-from core.routes import tls_of, valid_routes
-from manager.certificates.choice import certificate_for
+from core.settings.labels import STACK
+from core.settings.routes import tls_of, valid_routes
 from manager.control.filters import route_filter
 from manager.control.validation import validate_service_spec
 from manager.diagnosis import Finding
-from manager.diagnosis.routes import RouteCheck, answers, url_of
-from manager.distribution.route_servers import server_of
+from manager.diagnosis.route_check import RouteCheck, answers, url_of
+from manager.routing.certificates.choice import certificate_for
+from manager.routing.servers import server_of
 from manager.routing.settings import router_of
-from manager.store import View
+from manager.state.store import View
 from pyswarm.common.http import read_body
 from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.http.request import control, filters

@@ -8,14 +8,14 @@ from typing import Any
 
 from aiohttp import web
 
+from core.docker.log_frames import STDOUT, SYSTEM, FrameParser, framed
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unavailable
-from core.hijack import Connection
-from core.log_frames import STDOUT, SYSTEM, FrameParser, framed
 from core.model import Service, Task, TaskState
-from core.one_offs import INPUT_WINDOW, LEASE_SECONDS
-from core.streams import MAX_DATA, Stream
-from manager.control.one_offs import check_no_second_writer, one_off_spec
-from manager.tasks import ended_by_itself, is_dead, is_wanted
+from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
+from core.transport.hijack import Connection
+from core.transport.streams import MAX_DATA, Stream
+from manager.queries.tasks import ended_by_itself, is_dead, is_wanted
+from manager.workloads.one_offs import check_no_second_writer, one_off_spec
 from proto.streams_pb2 import EngineCall, StreamRequest
 from pyswarm.common.http import as_json, read_body
 from pyswarm.daemon.api.author import author

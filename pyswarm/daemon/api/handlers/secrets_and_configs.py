@@ -7,7 +7,7 @@ from aiohttp import web
 from core.ids import is_id
 from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
 from manager.control.references import version_with
-from manager.store import lookup
+from manager.state.store import lookup
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.http.errors import rpc

@@ -9,18 +9,17 @@ from core.errors import InvalidArgument, ServiceRefused
 from core.ids import is_id
 from core.levels import COMPLETE_SPEC_HEADER, WITH_STACK_HEADER
 from core.model import MountType, Service, ServiceSpec
-from core.socket_mounts import service_notes
+from core.settings.socket_mounts import service_notes
 from manager.control import TaskCounts
-from manager.control.address_warnings import address_warnings, bypass_warnings
-from manager.control.autoscaling import autoscale_warnings
 from manager.control.engine_checks import engine_warnings
-from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.services import check_features
-from manager.control.unlikely_values import unlikely_values
+from manager.control.spec_warnings import address_warnings, bypass_warnings, unlikely_values
 from manager.control.validation import validate_service_spec
-from manager.diagnosis import ambiguous_names
+from manager.networks import ambiguous_names
+from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.scheduler.unknown_keys import warnings_on
-from manager.volumes import problems
+from manager.storage.volumes import problems
+from manager.workloads.autoscaler.checks import autoscale_warnings
 from pyswarm.common.http import as_json, json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses

@@ -8,12 +8,12 @@ from typing import Any
 
 from aiohttp import web
 
-from core import engine_swarm
+from core.docker import engine_swarm
+from core.docker.oci import architecture_name
 from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
-from core.oci import architecture_name
 from core.ports import DATA_PATH_PORT
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.request import ENGINE, NODE

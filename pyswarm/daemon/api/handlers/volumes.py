@@ -8,12 +8,14 @@ from core.errors import NotFound
 from core.model import LocalState, Node, Service, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
 from manager.control.validation import validate_service_spec
-from manager.diagnosis.volumes import of_tasks
-from manager.paths import advice
-from manager.store import View, lookup
-from manager.store.level import level_for, level_of
-from manager.tasks import is_live
-from manager.volumes import binding, homes, problems
+from manager.queries import bindings
+from manager.queries.nodes import hostname_of
+from manager.queries.tasks import is_live
+from manager.state.store import View, lookup
+from manager.state.store.level import level_for, level_of
+from manager.storage.paths import advice
+from manager.storage.volumes import problems
+from manager.storage.volumes.findings import of_tasks
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import control, filters, flag
 from pyswarm.daemon.http.response import done, list_response
@@ -119,7 +121,7 @@ async def _respond_volume(request: web.Request, ref: str) -> web.Response:
     try:
         volume = lookup(view, Volume, ref)
     except NotFound:
-        if hosts := ", ".join(sorted(homes.hostname_of(node) for node, _ in binding.present(view, ref))):
+        if hosts := ", ".join(sorted(hostname_of(node) for node, _ in bindings.present(view, ref))):
             raise NotFound(
                 f"volume {ref} has no home in the cluster; it exists on {hosts}. Use `docker volume` there, or give "
                 f"it a home with `pyswarm volume adopt {ref} --node NODE`"

@@ -9,8 +9,8 @@ from aiohttp import web
 from core.errors import PyswarmError
 from core.logs import logger
 from core.model import Task
-from manager.store import EventKind
-from manager.watch import NEVER, Changes, Selector
+from manager.state.store import EventKind
+from manager.streams.watch import NEVER, Changes, Selector
 from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, flag

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.cron import CRON
-from core.labels import STOPPED
 from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState, UpdateStatus
-from core.sidecars import valid_sidecar
+from core.settings.cron import CRON
+from core.settings.labels import STOPPED
+from core.settings.sidecars import valid_sidecar
 from core.units import format_duration
 from core.words import pluralize
 from pyswarm.common.spec_changes import changes, other_versions

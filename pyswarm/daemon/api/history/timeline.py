@@ -18,12 +18,13 @@ from core.model import (
     TaskState,
     Volume,
 )
-from manager.certificates.keeper import names_needed_by
-from manager.store import Event, EventKind
-from manager.store.kinds import paths_in
-from manager.tasks import is_wanted
-from manager.watch import NEVER, Changes
-from pyswarm.daemon.api.history.certificate_changes import certificate_steps
+from core.model.certificates import OWN
+from manager.queries.tasks import is_wanted
+from manager.routing.certificates.keeper import names_needed_by
+from manager.routing.certificates.pem import show_time
+from manager.state.store import Event, EventKind
+from manager.state.store.kinds import paths_in
+from manager.streams.watch import NEVER, Changes
 from pyswarm.daemon.api.history.entries import ENDS, STARTED, STOPPED, Entry, Occurrence, Place, grouped
 from pyswarm.daemon.api.history.service_changes import Step, created, removed, steps
 from pyswarm.daemon.api.history.volume_changes import failed_runs, folder_steps, left_step, stop_reason, volume_steps
@@ -316,3 +317,13 @@ def _goes_down(old: Node, new: Node) -> bool:
 
 def _host_of(node: Node) -> str:
     return node.description.hostname if node.description is not None else node.id
+
+
+def certificate_steps(old: Certificate | None, new: Certificate) -> Iterator[Step]:
+    """Yield a step for a new chain, or for a failure with a new cause."""
+    old, name = old or Certificate(), new.spec.name
+    if new.chain != old.chain:
+        first, later = ("read", "replaced") if new.spec.issuer == OWN else ("issued", "renewed")
+        yield Step("certificate", f"{name} was {later if old.chain else first}, valid until {show_time(new.not_after)}")
+    elif new.error not in ("", old.error):
+        yield Step("certificate failed", f"{name}: {new.error}")

@@ -4,9 +4,9 @@ from collections.abc import Iterator, Mapping
 
 from core.model import DataLeft, HostPath, TransferStep, Volume, VolumeTransfer
 from core.model.volumes import LATEST, STANDBY
-from manager.volumes.advice import LOST
-from manager.volumes.homes import OTHER_COPY
-from manager.volumes.transfers import CANCELLED, stops_tasks
+from manager.storage.volumes.advice import LOST
+from manager.storage.volumes.homes import OTHER_COPY
+from manager.storage.volumes.transfers import CANCELLED, stops_tasks
 from pyswarm.daemon.api.history.service_changes import Step
 
 _VOLUME = "volume"

@@ -1,8 +1,8 @@
 """Describes what the cluster does to a service by itself: the runs of a cron job, and the steps of the autoscaler."""
 
 from core.clock import SECOND
-from core.cron import MAX_COUNTED, time_in_zone, valid_cron
 from core.model import AutoscaleStep, CronResult, CronRun, DroppedTimes, Service
+from core.settings.cron import MAX_COUNTED, time_in_zone, valid_cron
 from core.units import format_duration
 from pyswarm.daemon.api.history.service_changes import Step
 

@@ -4,7 +4,7 @@ import pytest
 
 from core.errors import InvalidArgument
 from core.model import GenericResource
-from pyswarm.cli.machine.generic_resources import parse_generic_resources
+from pyswarm.cli.machine.daemon import parse_generic_resources
 
 
 def test_number_is_a_count_and_other_text_is_a_name() -> None:

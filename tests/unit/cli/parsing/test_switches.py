@@ -3,7 +3,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
-from pyswarm.cli.parsing.switches import normalize_switches
+from pyswarm.cli.parsing.commands import normalize_switches
 
 SWITCHES = {"-d": "", "--detach": "", "-q": "", "--tty": "--no-tty"}
 VALUED = {"-n", "--name"}

@@ -1,7 +1,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from core.log_frames import FrameParser
+from core.docker.log_frames import FrameParser
 from pyswarm.client.log_lines import Details, LogLine, split
 
 IDS = "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id=t"

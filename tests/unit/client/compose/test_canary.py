@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from core.canary import Canary, canary_of
 from core.clock import SECOND
+from core.settings.canary import Canary, canary_of
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.output import compose_file

@@ -7,7 +7,7 @@ import pytest
 
 from core.errors import InvalidArgument
 from core.gotemplate import Template
-from core.task_template import FUNCTIONS
+from core.settings.task_template import FUNCTIONS
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.compose.services import service_body

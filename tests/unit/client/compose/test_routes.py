@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from core.model.routes import Route
-from core.routes import routes_of
+from core.settings.routes import routes_of
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.objects import file_bodies

@@ -2,7 +2,7 @@
 
 import pytest
 
-from core.sidecars import Sidecar, sidecar_of
+from core.settings.sidecars import Sidecar, sidecar_of
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.compose.unsupported import check

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from core.docker.images import check_name, split_reference
 from core.errors import InvalidArgument, PyswarmError
-from core.images import check_name, split_reference
 from pyswarm.client.compose.builds import build_of, built_name
 from pyswarm.client.compose.load import load
 from pyswarm.client.deployment.build_or_pull import Lookup, lookup_for

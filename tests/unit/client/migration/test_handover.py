@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from core.labels import STACK
+from core.settings.labels import STACK
 from pyswarm.client.migration import specs
 from pyswarm.client.migration.copies import origin
 from pyswarm.client.migration.handover import (

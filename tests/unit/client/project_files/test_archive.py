@@ -9,8 +9,8 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from core.docker.project_files import MAX_BYTES, ROOT
 from core.errors import FailedPrecondition, ResourceExhausted
-from core.project_files import MAX_BYTES, ROOT
 from pyswarm.client.project_files import archive
 from pyswarm.client.project_files.archive import Entry, Tree, measure, scan
 from tests.support.file_trees import ODD_NAMES

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from core.project_files import MAX_BYTES
+from core.docker.project_files import MAX_BYTES
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body

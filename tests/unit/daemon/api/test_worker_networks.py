@@ -2,7 +2,7 @@
 
 from core.codec import dump, load
 from core.model import Meta, Network, NetworkSettings, NetworkSpec, Subnet
-from manager.distribution.network_entries import settings_of
+from manager.networks.network_entries import settings_of
 from pyswarm.daemon.wire.networks import show_network
 from worker.network.state import KnownNetwork
 

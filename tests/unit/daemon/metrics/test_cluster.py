@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition
-from core.labels import STACK
 from core.model import (
     NodeState,
     Placement,
@@ -16,6 +15,7 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
+from core.settings.labels import STACK
 from manager.diagnosis.counts import count_tasks
 from pyswarm.daemon.metrics.cluster import LeaderCollector, total_metrics
 from pyswarm.daemon.task_lookup import running_tasks

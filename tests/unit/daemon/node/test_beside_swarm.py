@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from core import engine_swarm
+from core.docker import engine_swarm
 from core.errors import FailedPrecondition
 from pyswarm.daemon.node.beside_swarm import check_cluster_port, with_data_path_port, with_listen_port
 from pyswarm.daemon.node_api import InitRequest

@@ -25,7 +25,7 @@ from core.errors import (
     Unavailable,
 )
 from core.model import Availability, Role
-from core.rpc import abort
+from core.transport.rpc import abort
 from identity.access import Context
 from identity.certificates import root_fingerprint
 from identity.credentials import Credentials

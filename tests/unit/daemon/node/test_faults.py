@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from core.model import Node, NodeState
-from manager.levels import LevelKeeper
+from manager.server.levels import LevelKeeper
 from pyswarm.daemon.node import local, member
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node_api import JoinRequest

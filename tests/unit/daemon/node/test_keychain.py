@@ -13,7 +13,7 @@ from core.errors import FailedPrecondition
 from core.model import Role
 from identity.files import FILE_NAME, IN_CLEAR, Locked, load
 from identity.unlock import new_unlock_key
-from manager.logkeys import with_log_key
+from manager.state.log_keys import with_log_key
 from pyswarm.daemon.node import keychain as keychains
 from pyswarm.daemon.node.keychain import Keychain, load_keychain, new_keychain
 from raft import Locked as LogLocked

@@ -13,8 +13,8 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequ
 from core.model import ContainerSpec, Role, ServiceSpec, TaskSpec
 from identity.files import Locked, load
 from identity.unlock import unlock_key_text
-from manager.backup import sealed
 from manager.control import Rotations
+from manager.state.backup import sealed
 from pyswarm.daemon.node import recovery as local_recovery
 from pyswarm.daemon.node_api import InitRequest, JoinRequest, NotLocked, NotManager, RestoreRequest, SwarmLocked
 from raft import Locked as LogLocked

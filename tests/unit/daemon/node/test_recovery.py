@@ -18,8 +18,8 @@ from identity.files import NodeKeys, save
 from identity.keys import new_key_and_csr
 from identity.model import PemBundle
 from identity.root import HOUR, issue
-from manager import recovery
-from manager.backup import sealed
+from manager.server import recovery
+from manager.state.backup import sealed
 from pyswarm.daemon.node import recovery as local_recovery
 from pyswarm.daemon.node.state import NODE_FILE, StateDir
 from pyswarm.daemon.node_api import AlreadyInSwarm, InitRequest, JoinRequest, NotManager, RestoreRequest

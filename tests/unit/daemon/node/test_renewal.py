@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 from core.clock import SECOND
 from core.errors import NotLeader, PyswarmError, Unavailable
 from core.model import Role
-from core.rpc import abort
+from core.transport.rpc import abort
 from identity.access import Context
 from identity.certificates import root_fingerprint
 from identity.credentials import Credentials

@@ -11,7 +11,7 @@ import pytest
 
 from core.errors import NotFound
 from core.model import Config, ConfigSpec, Secret, SecretSpec
-from manager.backup import sealed
+from manager.state.backup import sealed
 from pyswarm.daemon.node_api import RestoreRequest
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually

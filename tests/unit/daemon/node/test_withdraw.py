@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 
 from core.errors import NotLeader
 from core.model import Role
-from core.rpc import abort
+from core.transport.rpc import abort
 from identity.access import Context
 from identity.credentials import Credentials
 from proto import control_pb2 as pb

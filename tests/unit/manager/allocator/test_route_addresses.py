@@ -7,10 +7,10 @@ import pytest
 from core.errors import FailedPrecondition
 from core.model import EndpointSpec, Network, NetworkSpec, PortConfig, Service, ServiceSpec, Subnet, TaskState
 from core.model.routes import Route
-from core.routes import route_labels
+from core.settings.routes import route_labels
 from manager.allocator.allocator import NO_INGRESS
 from manager.control.networks import remove_network
-from manager.ingress_network import route_address
+from manager.queries.ingress_network import route_address
 from manager.scheduler.verdicts import objections_on
 from tests.support.router_world import SHOP, routing_node
 from tests.support.small_cluster import SmallCluster, spec

@@ -16,7 +16,7 @@ from identity.access import AccessInterceptor, required_access
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from manager.ca import authorize, with_removed_node
-from manager.store import Store
+from manager.state.store import Store
 from proto import access_pb2
 from tests.support.certificates import DAY, EverythingServed, Issuer, Method, all_methods, call, serving
 from tests.support.clock import ManualClock

@@ -3,7 +3,7 @@
 import pytest
 
 from core.clock import SECOND
-from manager.ca.ratelimit import RateLimit, source_of
+from manager.ca.service import RateLimit, source_of
 
 
 def test_burst_is_allowed_before_the_rate_applies() -> None:

@@ -15,7 +15,7 @@ from core.clock import SECOND
 from core.errors import InvalidArgument, NotLeader, PermissionDenied, ResourceExhausted, Unavailable
 from core.ids import new_id
 from core.model import Availability, Role
-from core.rpc import error_of
+from core.transport.rpc import error_of
 from identity.access import AccessInterceptor
 from identity.certificates import read_leaf
 from identity.channels import MAX_BOOTSTRAP_SIZE, SERVER_OPTIONS, listen

@@ -17,7 +17,7 @@ from identity.model import NodeIdentity
 from identity.tokens import new_token, parse_token
 from manager.ca import first_manager, new_cluster, rotate_tokens, with_removed_node
 from manager.ca.signing import Issued, admit, reissue, renew
-from manager.store import Store
+from manager.state.store import Store
 from tests.support.certificates import DAY, HOUR
 from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager

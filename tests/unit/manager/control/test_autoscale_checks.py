@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from core.autoscale import MEMORY_WARNING
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Cluster, ContainerSpec, Mount, MountType, ServiceMode, TaskSpec, VolumeOptions
 from core.model.routes import Route
-from core.routes import route_labels
-from core.volumes import PLACEMENT
-from manager.control.autoscaling import autoscale_warnings, check_autoscale
+from core.settings.autoscale import MEMORY_WARNING
+from core.settings.routes import route_labels
+from core.settings.volumes import PLACEMENT
+from manager.workloads.autoscaler.checks import autoscale_warnings, check_autoscale
 from tests.support.control_world import ControlWorld, make_spec
 
 RANGE, CPU, MEMORY, REQUESTS = (f"pyswarm.autoscale{key}" for key in ("", ".cpu", ".memory", ".requests"))

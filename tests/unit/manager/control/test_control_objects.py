@@ -23,9 +23,9 @@ from core.model import (
     VolumeCommand,
     VolumeSpec,
 )
-from core.volumes import BACKUP, PLACEMENT
+from core.settings.volumes import BACKUP, PLACEMENT
 from manager.control.calls import LeaderCalls
-from manager.store import KINDS
+from manager.state.store import KINDS
 from proto import control_pb2 as pb
 from raft import Member
 from tests.support import routed_cluster

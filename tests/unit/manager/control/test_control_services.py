@@ -28,7 +28,7 @@ from core.model import (
     UpdateStatus,
 )
 from manager.control import TaskCounts
-from manager.store import Event, EventKind
+from manager.state.store import Event, EventKind
 from tests.support.control_world import ControlWorld, host, ingress, make_spec
 
 

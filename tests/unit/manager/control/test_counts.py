@@ -17,7 +17,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.diagnosis.counts import KnownCounts, count_tasks
-from manager.store import Change, EventKind, Store, encode_entry
+from manager.state.store import Change, EventKind, Store, encode_entry
 
 STATES = (TaskState.PENDING, TaskState.RUNNING, TaskState.COMPLETE, TaskState.SHUTDOWN, TaskState.FAILED)
 AGENTS = Service(id="agents", spec=ServiceSpec("agents", mode=ServiceMode.GLOBAL))

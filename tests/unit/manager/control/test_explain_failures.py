@@ -27,8 +27,8 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.store import Transaction
-from manager.version_skew import unsupported_ports
+from manager.state.store import Transaction
+from manager.state.version_skew import unsupported_ports
 from tests.support.control_world import ControlWorld
 from tests.support.explaining import create, put
 

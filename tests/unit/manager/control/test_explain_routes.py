@@ -8,10 +8,10 @@ from core.clock import SECOND
 from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
 from core.model.routing import RouteError
 from core.model.traffic import NO_REPORTS, RouteCounts, RouteStatus, RoutingStatus
-from core.routes import route_labels
+from core.settings.routes import route_labels
 from manager.diagnosis import Code, Finding, RouteCheck, Severity
 from manager.diagnosis.containers import with_facts
-from manager.diagnosis.routes import answers, url_of
+from manager.diagnosis.route_check import answers, url_of
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 from tests.support.route_world import DAY, SHOP, RouteWorld
 

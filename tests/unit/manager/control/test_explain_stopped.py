@@ -2,8 +2,8 @@
 
 import pytest
 
-from manager.diagnosis.finding import Severity
 from manager.diagnosis.service import of_service
+from manager.queries.finding import Severity
 from pyswarm.client.stopping import stopped
 from pyswarm.daemon.wire.service import read_service_spec
 from tests.support.migration_states import service

@@ -6,8 +6,8 @@ import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import NodeDescription, Protocol
-from core.proxy_protocol import LABEL, proxy_versions
-from manager.version_skew import check_known
+from core.settings.proxy_protocol import LABEL, proxy_versions
+from manager.state.version_skew import check_known
 from proto import control_pb2 as pb
 from tests.support.control_world import ControlWorld, host, ingress
 

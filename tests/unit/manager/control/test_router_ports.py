@@ -8,7 +8,7 @@ import pytest
 from core.errors import InvalidArgument
 from core.model import Protocol, PublishMode, ServiceSpec
 from manager.control import services
-from manager.control.routes import check_stack_routes
+from manager.routing.route_checks import check_stack_routes
 from manager.routing.settings import router_service
 from tests.support.router_cluster import RouterCluster, publishing, routed
 from tests.support.small_cluster import spec

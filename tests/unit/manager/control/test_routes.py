@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from core import routes
 from core.codec import encode
 from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
-from core.labels import STACK
 from core.model import EndpointSpec, PortConfig, Role, Service, ServiceMode
 from core.model.routes import Route
-from core.routes import route_labels, valid_routes
-from manager.version_skew import check_known
+from core.settings import routes
+from core.settings.labels import STACK
+from core.settings.routes import route_labels, valid_routes
+from manager.state.version_skew import check_known
 from proto import control_pb2 as pb
 from tests.support.control_world import ControlWorld, make_spec
 

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from core.errors import InvalidArgument
-from core.labels import STACK
 from core.model import (
     ContainerSpec,
     DependencyCondition,
@@ -19,9 +18,10 @@ from core.model import (
     UpdateOrder,
     UpdateState,
 )
-from core.sidecars import SHARES, SIDECAR_OF, Sidecar, sidecar_of
+from core.settings.labels import STACK
+from core.settings.sidecars import SHARES, SIDECAR_OF, Sidecar, sidecar_of
 from manager.control import services
-from manager.store.level import TooNew
+from manager.state.store.level import TooNew
 from tests.support.groups import GroupCluster, sidecar
 from tests.support.small_cluster import spec
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.model import Task, TaskState, TaskStatus
 from manager.dispatcher.assignments import NodeAssignments
-from manager.store import Store, Transaction
+from manager.state.store import Store, Transaction
 from proto import dispatcher_pb2 as pb
 from tests.support.leading import make_task
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from core.codec import decode, encode
-from core.images import engine_name, reference_of, ticket_for
+from core.docker.images import engine_name, reference_of, ticket_for
 from core.model import ContainerSpec, Image, ImageOrders, ImageStatus, NodeDescription, NodeImages, TaskSpec, TaskState
 from proto import dispatcher_pb2 as pb
 from tests.support.leading import FakeAgent, Leader, leading, make_service, make_task

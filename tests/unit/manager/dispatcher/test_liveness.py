@@ -9,12 +9,12 @@ import pytest
 
 from core.clock import SECOND
 from core.timing import timing
-from manager.config import TIMING
 from manager.dispatcher.info import cluster_timing
 from manager.dispatcher.liveness import Liveness, LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.writes import WriteQueue
-from manager.store import Store
+from manager.server.config import TIMING
+from manager.state.store import Store
 from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 from tests.support.waiting import eventually

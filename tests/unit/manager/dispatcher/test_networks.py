@@ -17,8 +17,8 @@ from core.model import (
     Task,
     TaskState,
 )
-from manager.distribution import acks
-from manager.store import Transaction
+from manager.networks import acks
+from manager.state.store import Transaction
 from proto import dispatcher_pb2 as pb
 from tests.support.leading import FakeAgent, Leader, leading, make_task
 from tests.support.waiting import eventually

@@ -27,19 +27,19 @@ from core.model import (
 )
 from core.model.routing import RouteError, RouterProxy
 from core.timing import AgentTiming
-from manager.distribution import acks
-from manager.distribution.ingress_state import IngressTable
+from manager.networks import acks
+from manager.networks.ingress_state import IngressTable
 from tests.support.fake_executor import FakeExecutor
 from tests.support.leading import WEB, Leader, leading, make_service, make_task
 from tests.support.no_published_ports import NoPublishedPorts
 from tests.support.recording_proxy import RecordingProxy
 from tests.support.router_world import INGRESS, SHOP, put_all, routed_service, router_task, server_task
 from tests.support.waiting import eventually
-from worker import task_manager
 from worker.agent import Agent
-from worker.connections import Connections
 from worker.database import MemoryDatabase
 from worker.network import Networks, NoNetworks
+from worker.session.connections import Connections
+from worker.tasks import task_manager
 
 
 class SlowNetworks(NoNetworks):

@@ -11,7 +11,7 @@ from core.model import IngressAck, Node, NodeSpec, PortError, TaskState, TaskSta
 from manager.dispatcher.inbox import MAX_STATUSES
 from manager.dispatcher.nodes import MAX_PORT_ERRORS, MAX_TEXT, with_port_errors
 from manager.dispatcher.writes import WriteQueue
-from manager.store import Transaction
+from manager.state.store import Transaction
 from raft import MAX_COMMAND
 from tests.support.clock import ManualClock
 from tests.support.leading import WEB, leading, make_service, make_task

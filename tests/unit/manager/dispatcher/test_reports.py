@@ -14,7 +14,7 @@ from core.model import ContainerStatus, Node, NodeDescription, NodeState, NodeSt
 from manager.dispatcher.inbox import MAX_STATUSES, StatusInbox
 from manager.dispatcher.nodes import MAX_DESCRIPTION, host_of, read_register, register, set_state
 from manager.dispatcher.reports import MAX_TEXT, read_report, record_statuses
-from manager.store import Store, Transaction
+from manager.state.store import Store, Transaction
 from proto import dispatcher_pb2 as pb
 from tests.support.leading import make_task
 

@@ -20,7 +20,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.dispatcher.assignments import PART, NodeAssignments
-from manager.store import Store, Transaction
+from manager.state.store import Store, Transaction
 from proto import dispatcher_pb2 as pb
 from tests.support.leading import make_task
 

@@ -27,7 +27,7 @@ from identity.root import create_root
 from manager.ca import begin_rotation
 from manager.ca.rotation import finish_rotation
 from manager.dispatcher import leader_term
-from manager.store import Transaction
+from manager.state.store import Transaction
 from proto import dispatcher_pb2 as pb
 from raft import Leadership, Member
 from tests.support.clock import ManualClock

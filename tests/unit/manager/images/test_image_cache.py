@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from core.clock import WallClock
+from core.docker.image_cache import ACCESS, cache_name, origin_of
+from core.docker.images import SINCE, is_image_name, reference_of
 from core.errors import InvalidArgument, Unavailable
 from core.ids import new_id
-from core.image_cache import ACCESS, cache_name, origin_of
-from core.images import SINCE, is_image_name, reference_of
 from core.model import (
     ContainerSpec,
     Image,
@@ -21,11 +21,11 @@ from core.model import (
     Platform,
     TaskSpec,
 )
-from manager.dispatcher import image_downloads as module
-from manager.dispatcher.image_downloads import ImageDownloads
-from manager.dispatcher.images import NodeImageOrders
+from manager.images import downloads
 from manager.images.catalog import with_pinned_image
+from manager.images.downloads import ImageDownloads
 from manager.images.holders import next_holders, wanted_copies
+from manager.images.node_orders import NodeImageOrders
 from manager.images.usage import unused_images
 from tests.support.leading import Leader, leading, make_service, make_task
 from tests.support.pushes import build_of
@@ -151,7 +151,7 @@ async def test_node_of_another_architecture_uses_the_registry(scene: Scene) -> N
 
 
 async def test_failed_download_is_retried_while_nodes_do_not_wait(scene: Scene, monkeypatch) -> None:
-    monkeypatch.setattr(module, "RETRY_DELAY", 0.01)
+    monkeypatch.setattr(downloads, "RETRY_DELAY", 0.01)
     await scene.run("web", "n2", "later")
     assert await scene.settled("n2") == {}
     scene.registry.accepted.add("later")

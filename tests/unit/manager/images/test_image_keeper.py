@@ -7,9 +7,8 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
+from core.docker.images import MAX_BLOBS, MIN_AGE, PROJECT_PATH, reference_of
 from core.errors import FailedPrecondition, ResourceExhausted
-from core.images import MAX_BLOBS, MIN_AGE, PROJECT_PATH, reference_of
-from core.labels import STACK, STACK_RECORD
 from core.model import (
     Availability,
     Blob,
@@ -26,13 +25,14 @@ from core.model import (
     Role,
     TaskState,
 )
+from core.settings.labels import STACK, STACK_RECORD
 from manager.control.nodes import remove_node
 from manager.diagnosis import Code, Severity, of_service
 from manager.images import catalog
+from manager.images.findings import problem_of
 from manager.images.holders import MAX_FAILED
 from manager.images.keeper import CLEAN_UP_DELAY
 from manager.images.orders import order_for, record_status
-from manager.images.problems import problem_of
 from manager.images.usage import users_by_image
 from pyswarm.daemon.metrics.images import image_metrics
 from tests.support.small_cluster import SmallCluster, spec

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from core import oci
+from core.docker import oci
+from core.docker.images import MAX_BLOB, MAX_BLOBS
 from core.errors import InvalidArgument, PyswarmError, ResourceExhausted
-from core.images import MAX_BLOB, MAX_BLOBS
 from core.model import ImageSpec, Platform
 from manager.images.manifests import read_image
 from tests.support.pushes import Build, build_from, build_of, index_of

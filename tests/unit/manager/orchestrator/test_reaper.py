@@ -23,7 +23,7 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
-from manager.store import EventKind
+from manager.state.store import EventKind
 from tests.support.small_cluster import SmallCluster, spec
 
 

@@ -18,7 +18,7 @@ from core.model import (
     TaskState,
 )
 from manager.orchestrator.start_conditions import wait_reason
-from manager.store import Transaction
+from manager.state.store import Transaction
 from tests.support.small_cluster import SmallCluster, spec
 
 STARTED = DependencyCondition.SERVICE_STARTED

@@ -17,11 +17,11 @@ from core.errors import FailedPrecondition
 from core.levels import LEVEL
 from core.model import Image, RouterSpec
 from manager.images.usage import last_copies_on
-from manager.orchestrator.router_keeper import problem_of
 from manager.routing import image_maker
 from manager.routing.haproxy_files import find_haproxy, image_blobs
 from manager.routing.image import Build, build_of, default_image, is_upgrade
 from manager.routing.image_maker import RouterImageMaker
+from manager.routing.router_keeper import problem_of
 from manager.routing.settings import change_router, router_of, router_service
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode

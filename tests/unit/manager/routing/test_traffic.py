@@ -8,7 +8,7 @@ from core.clock import SECOND
 from core.model import Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus
 from core.model.routing import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus
-from core.routes import ROUTER_RUNTIME
+from core.settings.routes import ROUTER_RUNTIME
 from manager.routing.traffic import ServiceTraffic, TrafficTable
 from tests.support.control_world import ControlWorld
 

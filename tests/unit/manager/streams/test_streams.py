@@ -12,12 +12,12 @@ import pytest
 from core.codec import encode
 from core.errors import FailedPrecondition, NotFound, Unavailable
 from core.model import Node, NodeDescription, NodeState, NodeStatus, Role
-from core.streams import MAX_DATA, Stream
+from core.transport.streams import MAX_DATA, Stream
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from manager.control.remote import RemoteControl
-from manager.store import Store
-from manager.streams import Streams
+from manager.state.store import Store
+from manager.streams.node_streams import Streams
 from proto.dispatcher_pb2 import Register
 from proto.streams_pb2 import EngineCall, StreamFrame, StreamInvitation, StreamRequest, StreamTicket
 from proto.streams_pb2_grpc import StreamsStub, add_StreamsServicer_to_server

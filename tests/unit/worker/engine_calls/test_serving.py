@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from core.model import ContainerStatus, Task, TaskStatus
-from core.streams import Stream
+from core.transport.streams import Stream
 from proto.streams_pb2 import EngineCall, StreamEnd, StreamFrame
 from tests.support.fake_engine import FakeEngine
 from worker.engine_calls.cleanup import Cleanup

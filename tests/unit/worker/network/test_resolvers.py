@@ -7,7 +7,7 @@ import pytest
 
 from core.model import DNSConfig
 from worker.network.dns.resolvers import container_defaults, dns_servers
-from worker.network.routes import summarized
+from worker.network.host_subnets import summarized
 
 STUB = "nameserver 127.0.0.53\n# nameserver 10.9.9.9\noptions edns0\n"
 

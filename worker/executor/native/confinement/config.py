@@ -1,14 +1,13 @@
 """Builds the OCI configuration of a task. Its fields have the values that Docker writes (moby, daemon/oci_linux.go)."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from core.engine_needs import engine_needs
 from core.model import RunOptions, Task
-from core.sidecars import NETWORK
-from worker.executor.native.confinement.devices import device_files, device_rules
-from worker.executor.native.confinement.facts import Found, Host, Place
+from core.settings.engine_needs import engine_needs
+from core.settings.sidecars import NETWORK
+from worker.executor.native.confinement.facts import DeviceNode, Found, Host, Place
 from worker.executor.native.confinement.limits import limits_of
 from worker.executor.native.confinement.mounts import mounts_of, root_propagation
 from worker.executor.native.confinement.process import main_process
@@ -38,6 +37,9 @@ _SYSCTLS_OF_NAMESPACES = {
     "ipc": r"kernel\.(msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)|fs\.mqueue\.\w+",
     "uts": r"kernel\.domainname",
 }
+_ALLOWED = ("c 1:5 rwm", "c 1:3 rwm", "c 1:9 rwm", "c 1:8 rwm", "c 5:0 rwm", "c 5:1 rwm")
+"""zero, null, urandom, random, tty and console. The runtime adds full and the pseudo-terminals."""
+_FUSE = "c 10:229 rwm"
 
 
 def check_native(task: Task) -> None:
@@ -114,3 +116,28 @@ def _sysctls(task: Task, namespaces: Mapping[str, str]) -> dict[str, str]:
         if ".." in name or not any(re.fullmatch(pattern, name, re.ASCII) for pattern in allowed):
             raise TaskError(f"the sysctl {name} is not in a namespace of the container: set it on the node instead")
     return sysctls
+
+
+def device_files(nodes: Sequence[DeviceNode]) -> list[dict[str, Any]]:
+    return [
+        {"path": path, "type": kind, "major": major, "minor": minor, "fileMode": mode, "uid": uid, "gid": gid}
+        for path, kind, major, minor, mode, uid, gid, _ in {node.path: node for node in nodes}.values()
+    ]
+
+
+def device_rules(options: RunOptions, nodes: Sequence[DeviceNode]) -> list[dict[str, Any]]:
+    if options.privileged:
+        return [{"allow": True, "access": "rwm"}]
+    given = [f"{node.type} {node.major}:{node.minor} {node.permissions}" for node in nodes]
+    return [
+        {"allow": False, "access": "rwm"},
+        *map(_rule, _ALLOWED),
+        _rule(_FUSE) | {"allow": False},
+        *map(_rule, (*given, *options.device_cgroup_rules)),
+    ]
+
+
+def _rule(text: str) -> dict[str, Any]:
+    kind, numbers, access = text.split()
+    known = {key: int(part) for key, part in zip(("major", "minor"), numbers.split(":"), strict=True) if part != "*"}
+    return {"allow": True, "type": kind, **known, "access": access}

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from core.model import RunOptions
-from core.run_options import host_devices
+from core.settings.run_options import host_devices
 from worker.executor.native.confinement import apparmor
 from worker.executor.native.confinement.facts import DeviceNode, Host
 from worker.executor.native.confinement.limits import THROTTLES

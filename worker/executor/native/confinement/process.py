@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from core.model import ContainerSpec, RunOptions, Task, Ulimit
-from core.one_offs import first_size
+from core.settings.one_offs import first_size
 from worker.executor.labels import task_variables
 from worker.executor.native.confinement.facts import User
 from worker.executor.native.confinement.security import Security

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from core.oci import architecture_name
+from core.docker.oci import architecture_name
 from worker.executor.native.confinement.facts import Host
 from worker.task_errors import TaskError
 

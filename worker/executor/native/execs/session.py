@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from subprocess import DEVNULL, Popen
 
-from core.log_frames import STDERR, STDOUT
+from core.docker.log_frames import STDERR, STDOUT
 from worker.executor.native import process
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.monitor import runtime_error

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from core.log_frames import STDERR
+from core.docker.log_frames import STDERR
 from core.model import Hook
 from worker.executor.execs import ExecState, UnknownExec
 from worker.executor.native.confinement.build import exec_process

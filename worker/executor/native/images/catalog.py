@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from core.images import is_digest
-from core.oci import MANIFEST
+from core.docker.images import is_digest
+from core.docker.oci import MANIFEST
 from worker.executor.native.images.names import full_name, platform_of
 from worker.executor.native.images.podman import Podman
 from worker.executor.native.images.tools import tool_errors

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Any
 
-from core.images import DEFAULT_TAG, DOCKER_HUB, is_image_name, registry_of
-from core.oci import architecture_name
+from core.docker.images import DEFAULT_TAG, DOCKER_HUB, is_image_name, registry_of
+from core.docker.oci import architecture_name
 from worker.task_errors import TaskError
 
 _DEFAULT_VARIANTS = {"amd64": "v1", "arm": "v7", "arm64": "v8"}

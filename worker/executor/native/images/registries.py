@@ -5,7 +5,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from core.oci import INDEX, MANIFEST, Descriptor, descriptor, digest_of
+from core.docker.oci import INDEX, MANIFEST, Descriptor, descriptor, digest_of
 from worker.executor.native.images import tools
 from worker.executor.native.images.names import full_name
 from worker.task_errors import TaskError

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from core.files import make_private_folder, move_file, replace_private_file
-from core.volumes import is_name
+from core.settings.volumes import is_name
 from worker.volumes import trees
 from worker.volumes.interfaces import VolumeError
 

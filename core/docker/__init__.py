@@ -1,0 +1,1 @@
+"""Docker's and OCI's formats: image names, manifests, archives and log frames."""

@@ -1,0 +1,1 @@
+"""The settings of services, volumes and routes that Docker's specs lack, and the labels that store them."""

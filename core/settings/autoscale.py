@@ -1,0 +1,206 @@
+"""The labels `pyswarm.autoscale*`, which make a service's number of replicas follow its load."""
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import TYPE_CHECKING, NamedTuple
+
+from core.clock import SECOND
+from core.errors import InvalidArgument
+from core.settings.label_families import InvalidLabel, Parsers, read_family
+from core.units import format_size, parse_duration, parse_size
+from core.words import shortened
+
+if TYPE_CHECKING:  # commands start faster without the model
+    from core.model import ServiceSpec
+    from core.model.autoscale import Load
+
+LABEL = "pyswarm.autoscale"
+DOWN_AFTER = f"{LABEL}.down-after"
+SINCE = 5
+"""The first feature level (core.levels) with autoscaling."""
+READY_AFTER = 30 * SECOND
+"""A task's load counts once the task has been healthy for this time (ns), so that start-up load adds no tasks."""
+MEMORY_WARNING = (
+    "memory is a poor signal for autoscaling: many programs never return memory, so the service may never shrink"
+)
+_NUMBER = r"[0-9]{1,9}(?:\.[0-9]{1,9})?|\.[0-9]{1,9}"
+_MOST_CPUS = 16
+_LEAST_MEMORY = 2**20
+"""Numbers beyond these two limits are probably percentages without their sign."""
+_SHORTEST_WAIT = 30 * SECOND
+"""For this time after a step, samples can still show the load from before it, and would cause a second step."""
+_LONGEST_WAIT = 24 * 3600 * SECOND
+
+
+class Metric(StrEnum):
+    CPU = "cpu"
+    MEMORY = "memory"
+    REQUESTS = "requests"
+
+    @property
+    def label(self) -> str:
+        return f"{LABEL}.{self}"
+
+
+class Hold(StrEnum):
+    """Why the number of replicas does not follow the load."""
+
+    STOPPED = "stopped"
+    """The service has 0 replicas."""
+    NO_SAMPLES = "no-samples"
+    """Ready tasks have no samples."""
+    UNREADY = "unready"
+    """Tasks are starting, or have not been healthy for long enough."""
+    UNPLACED = "unplaced"
+    """Tasks wait for a node."""
+    UPDATING = "updating"
+    DOWN_AFTER = "down-after"
+    MAXIMUM = "maximum"
+
+
+class Target(NamedTuple):
+    """The wanted load of each task: CPUs, bytes, requests per second, or a percentage of the reservation."""
+
+    value: float
+    is_percentage: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Autoscale:
+    minimum: int
+    maximum: int
+    targets: Mapping[Metric, Target]
+    """At least one."""
+    down_after: int = 300 * SECOND
+    """How long the load must be low before the service shrinks (ns)."""
+
+    def within_range(self, replicas: int) -> int:
+        return min(max(replicas, self.minimum), self.maximum)
+
+
+def autoscale_of(labels: Mapping[str, str]) -> Autoscale | None:
+    """Return the settings in a service's labels, or None if it has none. Raise InvalidLabel for wrong labels."""
+    values = read_family(labels, LABEL, PARSERS)
+    if not values:
+        return None
+    if LABEL not in values:
+        raise InvalidLabel(next(iter(values)), "it needs a range of replicas", f"{LABEL}=2-10")
+    targets = {metric: values[metric.label] for metric in Metric if metric.label in values}
+    if not targets:
+        raise InvalidLabel(
+            LABEL,
+            "it needs a target",
+            f"{Metric.CPU.label}=0.5, {Metric.MEMORY.label}=400M or {Metric.REQUESTS.label}=100",
+        )
+    minimum, maximum = values[LABEL]
+    settings = Autoscale(minimum, maximum, targets)
+    return replace(settings, down_after=values.get(DOWN_AFTER, settings.down_after))
+
+
+def valid_autoscale(labels: Mapping[str, str]) -> Autoscale | None:
+    """Return the settings, or None if they are absent or wrong. Earlier versions stored any label."""
+    if LABEL in labels:
+        with suppress(InvalidArgument):
+            return autoscale_of(labels)
+    return None
+
+
+def settings_for(spec: "ServiceSpec") -> Autoscale | None:
+    """Return the settings if the autoscaler owns the number of replicas in this spec."""
+    return valid_autoscale(spec.labels) if spec.mode.has_replicas else None
+
+
+def kept_replicas(settings: Autoscale, requested: int | None, current: int | None) -> int:
+    """Return the number of replicas of an autoscaled service after a request. `current` is 0 for a new service.
+
+    The requested number counts only if it stops the service or starts it. As in a spec, None is 1.
+    """
+    if requested == 0:
+        return 0
+    kept = requested if current == 0 else current
+    return settings.within_range(1 if kept is None else kept)
+
+
+def with_kept_replicas(spec: "ServiceSpec", current: "ServiceSpec | None") -> "ServiceSpec":
+    """Return the spec to store when `spec` replaces `current`, which is None for a new service."""
+    if (settings := settings_for(spec)) is None:
+        return spec
+    return replace(spec, replicas=kept_replicas(settings, spec.replicas, current.replicas if current else 0))
+
+
+def describe_load(load: "Load") -> str:
+    """Return a text such as `CPU 112 %, target 70 %` or `memory 512MiB, target 400MiB`."""
+    value, target = (_amount(load, number) for number in (load.value, load.target))
+    return f"{'CPU' if load.metric == Metric.CPU else load.metric} {value}, target {target}"
+
+
+def _amount(load: "Load", number: float) -> str:
+    if load.reservation:
+        return f"{round(100 * number / load.reservation, 0 if number >= load.reservation / 10 else 1):g} %"
+    if load.metric == Metric.MEMORY:
+        return format_size(round(number))
+    return f"{round(number, 3):g}" if load.metric == Metric.CPU else f"{round(number, 2):g}/s"
+
+
+def _range(text: str) -> tuple[int, int]:
+    match = re.fullmatch(r"([0-9]{1,9}) ?- ?([0-9]{1,9})", text)
+    if match is None:
+        raise _invalid("range", text, "give the least and the most replicas, such as 2-10")
+    minimum, maximum = int(match[1]), int(match[2])
+    if minimum == 0:
+        raise _invalid("range", text, "a service without tasks has no load to measure, so use a minimum of at least 1")
+    if minimum > maximum:
+        raise _invalid("range", text, "give the smaller number first, such as 2-10")
+    return minimum, maximum
+
+
+def _percentage(text: str) -> Target | None:
+    match = re.fullmatch(rf"({_NUMBER}) ?%", text)
+    return Target(float(match[1]), is_percentage=True) if match and float(match[1]) >= 1 else None
+
+
+def _cpu(text: str) -> Target:
+    if re.fullmatch(_NUMBER, text) and 0.001 <= float(text) <= _MOST_CPUS:
+        return Target(float(text))
+    if target := _percentage(text):
+        return target
+    advice = f"give a percentage of the reservation, such as 70%, or up to {_MOST_CPUS} CPUs per task, such as 0.5"
+    raise _invalid("target", text, advice)
+
+
+def _memory(text: str) -> Target:
+    with suppress(InvalidArgument, OverflowError):
+        if (size := parse_size(text)) >= _LEAST_MEMORY:
+            return Target(float(size))
+    if target := _percentage(text):
+        return target
+    raise _invalid("target", text, "give a percentage of the reservation, such as 80%, or a size, such as 400M")
+
+
+def _requests(text: str) -> Target:
+    if re.fullmatch(_NUMBER, text) and float(text) >= 0.01:
+        return Target(float(text))
+    raise _invalid("target", text, "give the requests per second for each task, such as 100")
+
+
+def _down_after(text: str) -> int:
+    with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
+        if _SHORTEST_WAIT <= (duration := parse_duration(text)) <= _LONGEST_WAIT:
+            return duration
+    raise _invalid("duration", text, "give a duration from 30s to 24h, such as 5m")
+
+
+def _invalid(what: str, text: str, advice: str) -> InvalidArgument:
+    return InvalidArgument(f"invalid {what} {shortened(text, 80)!r}: {advice}")
+
+
+PARSERS: Parsers = {
+    LABEL: _range,
+    Metric.CPU.label: _cpu,
+    Metric.MEMORY.label: _memory,
+    Metric.REQUESTS.label: _requests,
+    DOWN_AFTER: _down_after,
+}

@@ -1,0 +1,106 @@
+"""The labels `pyswarm.ready*`, and the rules by which a task without a health check is ready for clients."""
+
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+
+from core.clock import SECOND
+from core.errors import InvalidArgument
+from core.model import Readiness, ReadyState, Task
+from core.settings.label_families import read_family
+from core.units import parse_duration
+from core.words import shortened
+
+LABEL = "pyswarm.ready"
+START_PERIOD = "pyswarm.ready.start-period"
+OFF = "off"
+MAX_OPEN_PORTS = 20
+"""The most ports in `Readiness.open_ports`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    ports: frozenset[int] | None = None
+    """TCP ports. None if readiness is not checked."""
+    start_period: int = 0
+    """The shortest start period (ns) of a health check whose spec has none."""
+
+
+def settings_of(labels: Mapping[str, str]) -> Settings:
+    """Return the settings in a service's labels. Raise InvalidLabel for wrong labels."""
+    values = read_family(labels, LABEL, {LABEL: _ports, START_PERIOD: _period})
+    return Settings(values.get(LABEL), values.get(START_PERIOD, 0))
+
+
+def valid_settings(labels: Mapping[str, str]) -> Settings:
+    """Return the settings, or the defaults if the labels are wrong. Earlier versions stored any label."""
+    if LABEL in labels or START_PERIOD in labels:
+        with suppress(InvalidArgument):
+            return settings_of(labels)
+    return Settings()
+
+
+def ingress_address(task: Task) -> str:
+    """Return the task's address in the ingress network, which its spec does not name; empty if it has none."""
+    named = {reference.network_id for reference in task.spec.networks}
+    return next((str(ip_interface(item.address).ip) for item in task.addresses if item.network_id not in named), "")
+
+
+def plain_address(text: str) -> IPv4Address | IPv6Address:
+    """Return a socket's address. An IPv4 address that is mapped to IPv6 is returned as IPv4."""
+    address = ip_address(text)
+    return getattr(address, "ipv4_mapped", None) or address
+
+
+def accepts_clients(task: Task, address: str, through_ingress: bool) -> bool:
+    """Return whether a socket of the task with this address accepts clients from other containers or hosts."""
+    bound, named = plain_address(address), {reference.network_id for reference in task.spec.networks}
+    others = {ip_interface(item.address).ip for item in task.addresses if item.network_id in named}
+    return not bound.is_loopback and not (through_ingress and ingress_address(task) and bound in others)
+
+
+def of_sockets(
+    task: Task, sockets: Collection[tuple[str, int]], ports: Iterable[int], through_ingress: Collection[int]
+) -> Readiness:
+    """Return READY if one of `ports` accepts clients, else the reason. `sockets` are the listening (address, port).
+
+    The clients of the ports `through_ingress` arrive at the task's address in the ingress network.
+    """
+    ports = sorted(ports)
+    usable = {port for address, port in sockets if accepts_clients(task, address, port in through_ingress)}
+    found = Readiness(open_ports=tuple(sorted(usable)[:MAX_OPEN_PORTS]))
+    if opened := usable.intersection(ports):
+        return replace(found, state=ReadyState.READY, port=min(opened))
+    if bound := [(plain_address(address), port) for address, port in sockets if port in ports]:
+        address, port = min(bound, key=lambda item: (item[0].is_loopback, item[0].version, item[1]))
+        return replace(found, state=ReadyState.WRONG_ADDRESS, port=port, address=str(address))
+    return replace(found, port=ports[0] if ports else 0)
+
+
+def reason(readiness: Readiness) -> str:
+    """Return why a task is not ready, such as `it does not listen on port 8000`."""
+    port, others = readiness.port, ", ".join(map(str, readiness.open_ports))
+    match readiness.state:
+        case ReadyState.WRONG_ADDRESS:
+            return f"it listens on port {port} only at {readiness.address}, where clients do not arrive"
+        case ReadyState.NO_RESPONSE:
+            return f"it listens on port {port}, but does not respond"
+        case ReadyState.SERVER_ERROR:
+            return f"it responds with status {readiness.http_status} on port {port}"
+    return f"it does not listen on port {port}" + (f", only on {others}" if others else "")
+
+
+def _ports(text: str) -> frozenset[int] | None:
+    if text.lower() in (OFF, "false"):  # YAML 1.1 reads `off` as false
+        return None
+    words = [word.strip() for word in text.split(",")] if text else []
+    if not all(word.isascii() and word.isdecimal() and len(word) <= 5 and 0 < int(word) < 65536 for word in words):
+        raise InvalidArgument(f"{shortened(text, 80)!r} is not a list of TCP ports: write it like 8000,8443, or {OFF}")
+    return frozenset(map(int, words))
+
+
+def _period(text: str) -> int:
+    if (period := parse_duration(text)) and period < SECOND:
+        raise InvalidArgument("use at least 1s, or 0s for none")
+    return period

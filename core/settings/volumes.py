@@ -1,0 +1,278 @@
+"""The settings of volumes, which users give as labels."""
+
+import hashlib
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from difflib import get_close_matches
+from enum import StrEnum
+from functools import lru_cache
+from itertools import islice, pairwise
+from typing import TYPE_CHECKING, TypeVar
+
+from core.clock import SECOND
+from core.errors import InvalidArgument
+from core.model import Mount, TaskSpec
+from core.units import parse_duration
+
+if TYPE_CHECKING:
+    from core.settings.cron_times import Schedule
+
+SINCE = 5
+"""The first feature level (core.levels) with volumes."""
+NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
+MAX_NAME = 255
+
+PREFIX = "pyswarm.volume."
+PLACEMENT = PREFIX + "placement"
+SHARING = PREFIX + "sharing"
+GROUP = PREFIX + "group"
+BACKUP = PREFIX + "backup"
+BACKUP_MODE = PREFIX + "backup-mode"
+BACKUP_BEFORE = PREFIX + "backup-before"
+STANDBY = PREFIX + "standby"
+_LABELS = (PLACEMENT, SHARING, GROUP, BACKUP, BACKUP_MODE, BACKUP_BEFORE, STANDBY)
+MOVE_ON_DRAIN = "pyswarm.move-volumes"
+"""If a drained node has this label with the value `true`, all its volumes move to other nodes."""
+
+HOMES, RSYNC, RESTIC, BACKUP_CHECKS = "homes", "rsync", "restic", "backup-checks"
+"""The values of `NodeDescription.volume_features`. A node with HOMES reports its volumes and follows orders."""
+
+SHORTEST_INTERVAL = 10 * SECOND
+_DAY = 24 * 3600 * SECOND
+_OFF = "off"
+_OPTION_START = re.compile(r" (?=[^ =]*=)")
+_DAYS = re.compile(r"([0-9]{1,4})([dw])")
+_KEEP = re.compile(r"([0-9]{1,6})([hdwmy]?)")
+_PERIODS = {"": "last", "h": "hourly", "d": "daily", "w": "weekly", "m": "monthly", "y": "yearly"}
+_BACKUP_EXAMPLE = "write it like `offsite every=1h keep=24h,7d,4w`, `offsite cron=30 2 * * * timezone=UTC`, or `off`"
+_STANDBY_EXAMPLE = "write it like `5m` or `5m node=w2`, or `off`"
+
+E = TypeVar("E", bound=StrEnum)
+
+
+class Policy(StrEnum):
+    """Where a task runs if the home of its volume cannot take it."""
+
+    PIN = "pin"
+    """It waits for the home."""
+    MOVE = "move"
+    """Like PIN, but a drain takes the volume to another node."""
+    PREFER = "prefer"
+    """It starts elsewhere with an empty volume, and the cluster warns."""
+    ANY = "any"
+    """The volume is not bound, as in Swarm."""
+
+    @property
+    def waits(self) -> bool:
+        return self in (Policy.PIN, Policy.MOVE)
+
+
+class Sharing(StrEnum):
+    ONE = "one"
+    ALL = "all"
+
+
+class BackupMode(StrEnum):
+    PAUSE = "pause"
+    STOP = "stop"
+    LIVE = "live"
+
+
+class BackupState(StrEnum):
+    """Whether a backup can be read without the volume's home."""
+
+    READABLE = "readable"
+    UNREADABLE = "unreadable"
+    UNCHECKED = "unchecked"
+
+
+@dataclass(frozen=True, slots=True)
+class BackupPlan:
+    target: str
+    every: int = _DAY
+    keep: Mapping[str, int] = field(default_factory=dict)
+    """Maps restic's periods, such as `last` and `daily`, to numbers of snapshots. If empty, all snapshots are kept."""
+    cron: str = ""
+    """A cron expression, which takes the place of `every`."""
+    timezone: str = "UTC"
+
+    @property
+    def schedule(self) -> "Schedule | None":
+        if not self.cron:
+            return None
+        from core.settings.cron import schedule_of  # workers and most commands do not need it
+
+        return schedule_of(self.cron, self.timezone)
+
+
+@dataclass(frozen=True, slots=True)
+class StandbyPlan:
+    every: int
+    node: str = ""
+    """A hostname or id; if empty, the cluster chooses a node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    placement: Policy | None = None
+    """None for the cluster's default."""
+    sharing: Sharing = Sharing.ONE
+    backup: BackupPlan | None = None
+    backup_mode: BackupMode = BackupMode.PAUSE
+    backup_before: str = ""
+    """A shell command that runs in a task's container before each backup."""
+    standby: StandbyPlan | None = None
+
+
+def is_name(text: str) -> bool:
+    return len(text) <= MAX_NAME and NAME.fullmatch(text) is not None
+
+
+def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels that are settings."""
+    return {key: value for key, value in labels.items() if key.startswith(PREFIX)}
+
+
+def without_volume_settings(spec: TaskSpec) -> TaskSpec:
+    """Return `spec` without the labels that are settings of volumes. A change of these labels restarts no task."""
+
+    def plain(mount: Mount) -> Mount:
+        if mount.volume is None:
+            return mount
+        labels = {key: value for key, value in mount.volume.labels.items() if not key.startswith(PREFIX)}
+        return replace(mount, volume=replace(mount.volume, labels=labels))
+
+    return replace(spec, container=replace(spec.container, mounts=tuple(map(plain, spec.container.mounts))))
+
+
+def check_labels(labels: Mapping[str, str]) -> None:
+    """Raise InvalidArgument for an unknown setting or an invalid value."""
+    for key, value in labels.items():
+        if not key.lower().startswith(PREFIX):
+            continue
+        if key not in _LABELS:
+            (similar,) = get_close_matches(key.lower(), _LABELS, n=1, cutoff=0)
+            raise InvalidArgument(f"unknown volume label {key}: did you mean {similar}?")
+        try:
+            _read({key: value})
+        except InvalidArgument as error:
+            raise InvalidArgument(f"invalid volume label {key}={value!r}: {error.message}") from None
+
+
+def settings_of(labels: Mapping[str, str]) -> Settings:
+    """Return the settings. Invalid labels are skipped, because earlier versions stored labels without a check."""
+    return _valid_settings(tuple(own_labels(labels).items()))
+
+
+@lru_cache(maxsize=1024)
+def _valid_settings(labels: tuple[tuple[str, str], ...]) -> Settings:
+    return _read({key: value for key, value in labels if _is_valid(key, value)})
+
+
+def parse_policy(text: str) -> Policy:
+    """Raises InvalidArgument."""
+    return _choice(Policy, text)
+
+
+def options_digest(driver: str, options: Mapping[str, str]) -> str:
+    """Return a digest of a volume's driver and options, which may contain passwords.
+
+    Return an empty string for the driver `local` without options.
+    """
+    driver = driver.removesuffix(":latest") or "local"
+    if driver == "local" and not options:
+        return ""
+    return hashlib.sha256(json.dumps([driver, sorted(options.items())]).encode()).hexdigest()[:8]
+
+
+def _is_valid(key: str, value: str) -> bool:
+    try:
+        _read({key: value})
+    except InvalidArgument:
+        return False
+    return True
+
+
+def _read(labels: Mapping[str, str]) -> Settings:
+    return Settings(
+        placement=parse_policy(labels[PLACEMENT]) if PLACEMENT in labels else None,
+        sharing=_choice(Sharing, labels.get(SHARING, Sharing.ONE)),
+        backup=_backup(labels.get(BACKUP, _OFF)),
+        backup_mode=_choice(BackupMode, labels.get(BACKUP_MODE, BackupMode.PAUSE)),
+        backup_before=labels.get(BACKUP_BEFORE, ""),
+        standby=_standby(labels.get(STANDBY, _OFF)),
+    )
+
+
+def _choice(kind: type[E], text: str) -> E:
+    try:
+        return kind(text.strip().lower())
+    except ValueError:
+        *others, last = kind
+        raise InvalidArgument(f"use {', '.join(others)} or {last}") from None
+
+
+def _backup(text: str) -> BackupPlan | None:
+    if _is_off(text):
+        return None
+    target, options = _words(text, ("every", "keep", "cron", "timezone"), _BACKUP_EXAMPLE)
+    if "every" in options and "cron" in options:
+        raise InvalidArgument("give either every or cron, not both")
+    if "timezone" in options and "cron" not in options:
+        raise InvalidArgument("timezone needs a schedule, such as cron=30 2 * * *")
+    every = _interval(options["every"]) if "every" in options else _DAY
+    keep = _retention(options["keep"]) if "keep" in options else {}
+    plan = BackupPlan(target, every, keep, options.get("cron", ""), options.get("timezone", "UTC"))
+    if (schedule := plan.schedule) is not None:
+        times = islice(schedule.times_after(0), 7)  # more than fit into a minute
+        if any(later - earlier < SHORTEST_INTERVAL for earlier, later in pairwise(times)):
+            raise InvalidArgument("the scheduled times must be at least 10s apart")
+    return plan
+
+
+def _standby(text: str) -> StandbyPlan | None:
+    if _is_off(text):
+        return None
+    every, options = _words(text, ("node",), _STANDBY_EXAMPLE)
+    return StandbyPlan(_interval(every), options.get("node", ""))
+
+
+def _is_off(text: str) -> bool:
+    return text.strip().lower() in (_OFF, "false")  # YAML 1.1 reads `off` as false
+
+
+def _words(text: str, keys: tuple[str, ...], example: str) -> tuple[str, dict[str, str]]:
+    """Split `FIRST KEY=VALUE ...`. Only the value of `cron` can have spaces, and quotes around it."""
+    first, *rest = _OPTION_START.split(" ".join(re.sub(r"\s*,\s*", ",", text).split()))
+    options = {key.lower(): value for key, _, value in (word.partition("=") for word in rest)}
+    if "cron" in options:
+        options["cron"] = options["cron"].strip("\"' ")
+    words = [first, *(value for key, value in options.items() if key != "cron")]
+    if "=" in first or len(options) < len(rest) or options.keys() - keys:
+        raise InvalidArgument(example)
+    if not first or not all(options.values()) or any(" " in word for word in words):
+        raise InvalidArgument(example)
+    return first, options
+
+
+def _interval(text: str) -> int:
+    if days := _DAYS.fullmatch(text.lower()):
+        interval = int(days[1]) * _DAY * (7 if days[2] == "w" else 1)
+    else:
+        interval = parse_duration(text.lower())
+    if interval < SHORTEST_INTERVAL:
+        raise InvalidArgument("the interval must be at least 10s")
+    return interval
+
+
+def _retention(text: str) -> dict[str, int]:
+    found = [_KEEP.fullmatch(part) for part in text.lower().split(",")]
+    keep = {_PERIODS[match[2]]: int(match[1]) for match in found if match is not None}
+    if len(keep) < len(found) or not all(keep.values()):
+        raise InvalidArgument(
+            "keep takes numbers of snapshots, such as 24h,7d,4w for 24 hourly, 7 daily and 4 weekly ones; "
+            "m is monthly, y yearly, and a plain number counts the newest snapshots"
+        )
+    return keep

@@ -1,0 +1,61 @@
+"""Turns aiohttp's connections into raw streams with asyncio's readers and writers. Docker calls this hijacking."""
+
+import asyncio
+import select
+from typing import Any
+
+from core.transport.streams import MAX_DATA
+
+_CHECK_SECONDS = 1.0
+
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class _Protocol(asyncio.StreamReaderProtocol):
+    """Tells `former`, the HTTP library's protocol object, when the connection is lost."""
+
+    def __init__(self, reader: asyncio.StreamReader, former: Any) -> None:
+        super().__init__(reader)
+        self._former = former
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(None)  # with an error, the reader would drop the data that it has received
+        self._former.connection_lost(exc)
+
+
+class _Parser:
+    """Gives `reader` the data that aiohttp's HTTP client has read already."""
+
+    def __init__(self, reader: asyncio.StreamReader) -> None:
+        self._reader = reader
+
+    def feed_data(self, data: bytes) -> tuple[bool, bytes]:
+        self._reader.feed_data(data)
+        return False, b""
+
+    def feed_eof(self) -> None:
+        pass
+
+
+def take_over(transport: asyncio.Transport, former: Any, is_client: bool = False) -> Connection:
+    """Take the connection over from the HTTP library, whose protocol object is `former`.
+
+    `is_client` is true for connections that this process has opened.
+    """
+    reader = asyncio.StreamReader(limit=MAX_DATA)
+    protocol = _Protocol(reader, former)
+    if is_client:
+        former.set_parser(_Parser(reader), None)
+    transport.set_protocol(protocol)
+    protocol.connection_made(transport)
+    return reader, asyncio.StreamWriter(transport, protocol, reader, asyncio.get_running_loop())
+
+
+async def until_closed(writer: asyncio.StreamWriter) -> None:
+    """Wait until the other side has closed the connection in both directions."""
+    poller = select.poll()
+    poller.register(writer.get_extra_info("socket").fileno(), 0)  # reports only that the connection is closed
+    while True:
+        if writer.is_closing() or poller.poll(0):
+            return
+        await asyncio.sleep(_CHECK_SECONDS)

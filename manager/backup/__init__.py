@@ -1,6 +1,0 @@
-"""Encrypted backups of the whole cluster state."""
-
-from manager.backup.copy import BlobData, read_copy, write_copy
-from manager.backup.sealed import MIN_PASSPHRASE
-
-__all__ = ["MIN_PASSPHRASE", "BlobData", "read_copy", "write_copy"]

@@ -1,1 +1,0 @@
-"""Sends nodes the state of published ports and networks, and tracks which changes each node has applied."""

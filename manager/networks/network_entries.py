@@ -1,0 +1,184 @@
+"""Converts objects of the store to network descriptions, which the dispatcher sends to nodes.
+
+A peer is a container in one network. An entry has the names and virtual IPs of a service in one network.
+"""
+
+from bisect import bisect_left, insort
+
+from core.model import (
+    AttachedContainer,
+    Cluster,
+    EndpointMode,
+    EndpointSpec,
+    Network,
+    NetworkPeer,
+    NetworkService,
+    NetworkSettings,
+    Node,
+    NodeDescription,
+    NodeState,
+    Service,
+    Task,
+    TaskState,
+)
+from core.model.network import PROBES
+from core.model.tunnels import Tunnel
+from core.settings.labels import STACK
+from core.settings.one_offs import OF_STACK
+from core.settings.routes import is_router
+from core.settings.task_template import hostname_of
+from manager.queries.encryption import can_encrypt
+
+SHORT_ID = 12
+"""The length of a container's short id, which Docker uses as hostname."""
+_REACH = 2
+"""A node's partners are so many nodes before it and after it in the ring."""
+
+
+def settings_of(network: Network, cluster: Cluster | None) -> NetworkSettings:
+    return NetworkSettings(
+        name=network.spec.name,
+        vni=network.vni,
+        subnets=network.subnets,
+        internal=network.spec.internal,
+        ingress=network.spec.ingress,
+        options=network.spec.options,
+        data_path_port=cluster.data_path_port if cluster is not None else 0,
+        labels=network.spec.labels,
+        attachable=network.spec.attachable,
+        created_at=network.meta.created_at,
+    )
+
+
+def entries_of(service: Service, ingress: set[str]) -> dict[str, NetworkService]:
+    """Return the service's entry in each network. A service that waits for its virtual IP has no entry."""
+    virtual_ips: dict[str, tuple[str, ...]] = {}
+    for item in service.endpoint.virtual_ips:
+        virtual_ips[item.network_id] = (*virtual_ips.get(item.network_id, ()), _without_prefix(item.address))
+    aliases = {reference.network_id: reference.aliases for reference in service.spec.task.networks}
+    labels = service.spec.labels
+    is_dnsrr = (service.spec.endpoint or EndpointSpec()).mode is EndpointMode.DNSRR
+    return {
+        network_id: NetworkService(
+            service.id,
+            () if network_id in ingress else (service.spec.name, *aliases.get(network_id, ())),
+            virtual_ips.get(network_id, ()),
+            "" if network_id in ingress else labels.get(STACK) or labels.get(OF_STACK, ""),
+        )
+        for network_id in (virtual_ips.keys() | aliases.keys() if is_dnsrr else virtual_ips)
+    }
+
+
+def peers_of(task: Task, node: Node, ingress: set[str], may_serve: bool) -> dict[str, NetworkPeer]:
+    """Return the task's peer in each network; none if the task is not assigned yet or has ended."""
+    if not (task.addresses and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING):
+        return {}
+    addresses: dict[str, tuple[str, ...]] = {}
+    for item in task.addresses:
+        addresses[item.network_id] = (*addresses.get(item.network_id, ()), _without_prefix(item.address))
+    container = task.status.container
+    serving = (
+        task.status.state is TaskState.RUNNING
+        and task.desired_state < TaskState.SHUTDOWN
+        and may_serve
+        and not task.is_canary
+        and container is not None
+        and container.address != ""
+        and node.status.state is not NodeState.DOWN
+    )
+    names = _names(task, node)
+    node_addr = reach_of(node)[0]
+    return {
+        network_id: NetworkPeer(
+            task.id,
+            found,
+            node.id,
+            node_addr,
+            task.service_id,
+            () if network_id in ingress else names,
+            # The ingress state, not this value, determines which tasks get connections to published ports.
+            serving and network_id not in ingress,
+            is_router(task),
+        )
+        for network_id, found in addresses.items()
+    }
+
+
+def peers_of_container(container: AttachedContainer, node: Node) -> dict[str, NetworkPeer]:
+    """Return the container's peer in each network.
+
+    While the container is stopped or its node is down, other containers may use its names. So these names are omitted.
+    """
+    addresses: dict[str, tuple[str, ...]] = {}
+    for item in container.addresses:
+        addresses[item.network_id] = (*addresses.get(item.network_id, ()), _without_prefix(item.address))
+    addr, is_down, _ = reach_of(node)
+    own = () if container.stopped or is_down else (container.name, container.container_id[:SHORT_ID])
+    aliases = {reference.network_id: reference.aliases for reference in container.networks if own}
+    return {
+        network_id: NetworkPeer(
+            container.id,
+            found,
+            node.id,
+            addr,
+            names=tuple(dict.fromkeys(name for name in (*own, *aliases.get(network_id, ())) if name)),
+        )
+        for network_id, found in addresses.items()
+    }
+
+
+def _names(task: Task, node: Node) -> tuple[str, ...]:
+    container = task.status.container
+    short_id = container.container_id[:SHORT_ID] if container and task.status.state is TaskState.RUNNING else ""
+    names = (task.name, hostname_of(task, node.description or NodeDescription()), short_id)
+    return tuple(dict.fromkeys(name for name in names if name))
+
+
+def reach_of(node: Node) -> tuple[str, bool, str]:
+    """Return the node's address for VXLAN packets, whether the node is down, and its hostname."""
+    addr = node.description.data_path_addr if node.description is not None else ""
+    hostname = node.description.hostname if node.description is not None else ""
+    return addr or node.status.addr, node.status.state is NodeState.DOWN, hostname
+
+
+def tunnel_of(node: Node) -> Tunnel | None:
+    """Return the node's tunnel; None if it has no key, or cannot use it."""
+    return node.tunnel if can_encrypt(node) else None
+
+
+def _without_prefix(address: str) -> str:
+    return address.partition("/")[0]
+
+
+class ProbeRing:
+    """The nodes that send probes and are not down, ordered by id.
+
+    Each node has at most four partners, and is their partner too. With up to five nodes, these are all pairs.
+    """
+
+    def __init__(self) -> None:
+        self._order: list[str] = []
+        self._peers: dict[str, NetworkPeer] = {}
+
+    def update(self, node: Node, is_deleted: bool) -> set[str]:
+        """Record the node. Return the ids of the nodes whose partners may have changed."""
+        addr, is_down, hostname = reach_of(node)
+        sends = node.description is not None and PROBES in node.description.network_features
+        peer = NetworkPeer(f"{node.id}-probes", node_id=node.id, node_addr=addr, probed_host=hostname or node.id)
+        wanted = peer if sends and addr and not (is_down or is_deleted) else None
+        if wanted == self._peers.get(node.id):
+            return set()
+        before = self.partners(node.id)
+        if self._peers.pop(node.id, None) is not None:
+            self._order.remove(node.id)
+        if wanted is not None:
+            self._peers[node.id] = wanted
+            insort(self._order, node.id)
+        return {node.id, *(partner.node_id for partner in (*before, *self.partners(node.id)))}
+
+    def partners(self, node_id: str) -> tuple[NetworkPeer, ...]:
+        if node_id not in self._peers:
+            return ()
+        index = bisect_left(self._order, node_id)
+        near = {self._order[(index + step) % len(self._order)] for step in range(-_REACH, _REACH + 1)}
+        return tuple(self._peers[key] for key in sorted(near - {node_id}))

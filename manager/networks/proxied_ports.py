@@ -1,0 +1,44 @@
+"""Checks the label with which a service requests the PROXY protocol."""
+
+from core.errors import FailedPrecondition, InvalidArgument
+from core.model import Protocol, PublishMode, Service, ServiceSpec
+from core.settings.proxy_protocol import LABEL, SINCE, proxy_versions
+from manager.state.store import View
+
+
+def check_proxied_ports(view: View, spec: ServiceSpec, current: Service | None = None) -> None:
+    """Check the label in `spec`. `current` is the service before its update.
+
+    Raise InvalidArgument if the label is malformed, or names a port that is not a TCP port in mode ingress. Raise
+    FailedPrecondition if the label changes while a node's pyswarm is too old to send PROXY headers.
+    """
+    versions = proxy_versions(spec.labels)
+    if not versions:
+        return
+    wanted = spec.endpoint.ports if spec.endpoint else ()
+    chosen = {port.target_port for port in wanted if not port.published_port}
+    assigned = current.endpoint.ports if current else ()  # with the published ports that the cluster has chosen
+    ports = (*wanted, *(port for port in assigned if port.target_port in chosen))
+    relayed = {
+        port.published_port
+        for port in ports
+        if port.protocol is Protocol.TCP and port.publish_mode is PublishMode.INGRESS
+    }
+    for number in versions:
+        if number not in relayed:
+            raise InvalidArgument(
+                f"label {LABEL}: the service does not publish TCP port {number} in mode ingress: "
+                "publish the port, or remove it from the label"
+            )
+    if current and current.spec.labels.get(LABEL) == spec.labels[LABEL]:
+        return
+    outdated = [
+        node.description.hostname or node.id
+        for node in view.nodes()
+        if node.description is not None and node.description.level < SINCE
+    ]
+    if outdated:
+        raise FailedPrecondition(
+            f"label {LABEL} needs a newer version of pyswarm on every node: "
+            f"update pyswarm on {', '.join(sorted(outdated))}, or leave this label out"
+        )

@@ -1,0 +1,262 @@
+"""Decides which volumes are bound to a home, and which tasks must run there."""
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import NamedTuple
+
+from core.model import (
+    Availability,
+    LocalState,
+    LocalVolume,
+    Node,
+    NodeState,
+    Service,
+    ServiceMode,
+    Task,
+    TaskSpec,
+    UpdateOrder,
+    Volume,
+)
+from core.settings import ready
+from core.settings.one_offs import ONE_OFF
+from core.settings.volumes import MOVE_ON_DRAIN, SINCE, Policy, Sharing, settings_of
+from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
+from manager.queries.nodes import must_leave
+from manager.queries.paths import is_only_place
+from manager.queries.sidecars import main_of, members_of, tasks_beside
+from manager.queries.tasks import is_live, is_wanted, replicas_of
+from manager.state.store import View
+from manager.state.store.kinds import TEMPLATED
+from manager.state.store.level import level_of
+
+_SLOT_DIGITS = 6
+
+
+class Binding(NamedTuple):
+    """A volume on whose home a slot's task must run."""
+
+    mounted: Mounted
+    volume: Volume | None
+    """None if the volume is not stored yet."""
+    policy: Policy
+    is_owner: bool
+    """Whether this slot alone is a reason to bind the volume. Other slots only follow a volume that is bound."""
+    is_shared: bool
+    """Whether the slot's old and new task may use the volume at the same time."""
+
+
+def default_policy(view: View) -> Policy:
+    return Policy((view.cluster.spec.volume_placement if view.cluster is not None else "") or Policy.PREFER)
+
+
+def policy_of(view: View, labels: Mapping[str, str]) -> Policy:
+    return settings_of(labels).placement or default_policy(view)
+
+
+def can_bind(view: View, service: Service) -> bool:
+    """Return whether the service may have bound volumes at all."""
+    is_replicated = service.spec.mode in (ServiceMode.REPLICATED, ServiceMode.REPLICATED_JOB)
+    return is_replicated and has_named_volumes(service.spec.task) and level_of(view) >= SINCE
+
+
+def bindings_of(view: View, service: Service, slot: int, spec: TaskSpec | None = None) -> list[Binding]:
+    """Return the slot's bound volumes. `spec` defaults to the service's present spec."""
+    if not slot or level_of(view) < SINCE:
+        return []
+    found = (_binding(view, service, slot, mounted) for mounted in mounted_by(service, slot, spec))
+    return [binding for binding in found if binding is not None]
+
+
+def group_bindings(view: View, service: Service, slot: int) -> list[Binding]:
+    """Return the bound volumes of all members of the slot's group."""
+    return [binding for member in _members(view, service) for binding in bindings_of(view, member, slot)]
+
+
+def _leader(view: View, service: Service) -> Service:
+    """Return the service whose number of slots and update order apply."""
+    return main_of(view, service) or service
+
+
+def _members(view: View, service: Service) -> list[Service]:
+    return members_of(view, _leader(view, service))
+
+
+def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Binding | None:
+    volume = view.named(Volume, mounted.name)
+    if mounted.options != "" or (volume is None and any(local.options for _, local in present(view, mounted.name))):
+        return None
+    labels = volume.labels if volume is not None else mounted.labels
+    policy, shares = policy_of(view, labels), settings_of(labels).sharing is Sharing.ALL
+    # The release policy `safe` chooses start-first for readers, which must still find the data.
+    overlaps = shares or (mounted.is_read_only and ready.LABEL in service.spec.labels)
+    if policy is Policy.ANY or (policy is Policy.PREFER and starts_first(view, service) and not overlaps):
+        return None
+    is_alone = mounted.is_per_slot or _has_one_slot(view, service)
+    if not (is_alone or shares) and volume is not None and volume.service_name == service.spec.name:
+        # The service was scaled up from one replica. As in Swarm, its other slots use the volumes of their nodes.
+        if slot != _kept_slot(view, service, volume):
+            return None
+        is_alone = True
+    is_owner = (is_alone or shares) and not mounted.is_read_only and ONE_OFF not in service.spec.labels
+    if volume is None and not is_owner:
+        return None
+    return Binding(mounted, volume, policy, is_owner, is_shared=shares or not is_owner)
+
+
+def starts_first(view: View, service: Service) -> bool:
+    config = _leader(view, service).spec.update
+    return config is not None and config.order is UpdateOrder.START_FIRST
+
+
+def size_of(view: View, service: Service) -> int:
+    """Return the number of slots that the service should have."""
+    service = _leader(view, service)
+    return service.spec.completions if service.spec.mode.is_job else replicas_of(service)
+
+
+def _has_one_slot(view: View, service: Service) -> bool:
+    """Return false also while the service is being scaled down to one replica."""
+    if size_of(view, service) > 1:
+        return False
+    filled = (tasks for tasks in view.slots(_leader(view, service).id).values() if any(map(is_wanted, tasks)))
+    return len(list(islice(filled, 2))) < 2
+
+
+def _kept_slot(view: View, service: Service, volume: Volume) -> int:
+    exists = volume.slot <= size_of(view, service) or any(map(is_wanted, view.tasks_of_slot(service.id, volume.slot)))
+    return volume.slot if exists else 1
+
+
+def own_slots(view: View, service: Service) -> set[int]:
+    """Return the slots that keep a volume which all replicas mount under the same name."""
+    volumes = (view.named(Volume, mounted.name) for mounted in mounted_by(service, 1) if not mounted.is_per_slot)
+    own = (volume for volume in volumes if volume is not None and volume.service_name == service.spec.name)
+    return {_kept_slot(view, service, volume) for volume in own}
+
+
+def exclusive_volumes(view: View, service: Service) -> list[str]:
+    """Return names of volumes because of which an old task must end before its replacement starts."""
+    if not can_bind(view, service):
+        return []
+    bindings = (binding for slot in {1, *own_slots(view, service)} for binding in bindings_of(view, service, slot))
+    return sorted({binding.mounted.name for binding in bindings if not binding.is_shared})
+
+
+def has_slot_volumes(view: View, service: Service) -> bool:
+    return can_bind(view, service) and any(binding.mounted.is_per_slot for binding in bindings_of(view, service, 1))
+
+
+def present(view: View, name: str) -> list[tuple[Node, LocalVolume]]:
+    """Return the nodes whose engines have a volume with this name."""
+    found = ((node, node.volumes.named(name)) for node in view.find(Node, "volume", name) if node.volumes is not None)
+    return [(node, local) for node, local in found if local is not None and local.state is LocalState.PRESENT]
+
+
+def slots_using(view: View, name: str) -> Iterator[tuple[Service, int, Mounted]]:
+    """Yield the services whose present spec mounts the volume, each with a slot that does.
+
+    If all slots of a service mount the volume, the slot is 1.
+    """
+    templated = {service.id: service for service in view.find(Service, "volume", TEMPLATED)}
+    services = {service.id: service for service in view.find(Service, "volume", name)} | templated
+    slots = _likely_slots(view, name) if templated else []
+    for service in sorted(services.values(), key=lambda service: service.spec.name):
+        for slot in slots if service.id in templated else (1,):
+            mounted = next((mounted for mounted in mounted_by(service, slot) if mounted.name == name), None)
+            if mounted is not None:
+                if not mounted.is_per_slot or slot <= size_of(view, service):
+                    yield service, slot, mounted
+                break
+
+
+def _likely_slots(view: View, name: str) -> list[int]:
+    """Return the slots for which a template may give this name. Trying all slots would be slow for large services."""
+    volume = view.named(Volume, name)
+    numbers = {
+        int(name[start:end])
+        for start in range(len(name))
+        for end in range(start + 1, min(start + _SLOT_DIGITS, len(name)) + 1)
+        if name[start:end].isdecimal()
+    }
+    # The tasks of jobs number their slots from 0.
+    slots = {1, *numbers, *(number + 1 for number in numbers), volume.slot if volume is not None else 1}
+    return sorted(slots - {0})
+
+
+def users_of(view: View, name: str) -> list[Service]:
+    """Return the services that mount the volume, sorted by name."""
+    return [service for service, _, _ in slots_using(view, name)]
+
+
+def tasks_using(view: View, name: str) -> Iterator[tuple[Task, Mounted]]:
+    """Yield the tasks of the volume's services, with or without a claim, also ended tasks."""
+    for service, slot, mounted in slots_using(view, name):
+        tasks = view.tasks_of_slot(service.id, slot) if mounted.is_per_slot else view.tasks_of_service(service.id)
+        for task in tasks:
+            if task.spec is service.spec.task or name in (item.name for item in mounted_by(service, slot, task.spec)):
+                yield task, mounted
+
+
+def claimants(view: View, volume: Volume) -> list[Task]:
+    """Return the tasks with a claim on any generation of the volume, also ended tasks."""
+    return view.find(Task, "volume", volume.id)
+
+
+def group_of(view: View, volume: Volume) -> list[Volume]:
+    """Return the volume, and all volumes of its home that must stay with it because a task or a group uses both."""
+    group, unchecked = {volume.id: volume}, [volume]
+    while unchecked:
+        for service, slot, mounted in slots_using(view, unchecked.pop().spec.name):
+            for each in {slot} if mounted.is_per_slot else _slots_to_check(view, service):
+                bindings = group_bindings(view, service, each) if can_bind(view, service) else []
+                if all(binding.mounted.name != mounted.name for binding in bindings):
+                    continue
+                for other in (binding.volume for binding in bindings):
+                    if other is not None and other.node_id == volume.node_id and other.id not in group:
+                        group[other.id] = other
+                        unchecked.append(other)
+    return list(group.values())
+
+
+def _slots_to_check(view: View, service: Service) -> set[int]:
+    if has_slot_volumes(view, service):
+        return set(range(1, size_of(view, service) + 1))
+    return {1, *own_slots(view, service)}
+
+
+def leaves_with_drain(view: View, volume: Volume) -> bool:
+    """Return whether the volume's home is drained, and the volume must therefore move."""
+    home = view.node(volume.node_id)
+    return home is not None and home.spec.availability is Availability.DRAIN and moves_on_drain(view, volume, home)
+
+
+def moves_on_drain(view: View, volume: Volume, home: Node) -> bool:
+    if volume.removed or policy_of(view, volume.labels) is Policy.ANY:
+        return False
+    if home.spec.labels.get(MOVE_ON_DRAIN, "").lower() == "true":
+        return True
+    return any(policy_of(view, each.labels) is Policy.MOVE for each in group_of(view, volume))
+
+
+def must_be_replaced(view: View, task: Task) -> bool:
+    """Return whether a task must leave its node because the node is down, drained or removed.
+
+    A task stays on a node that is down if no other node may take it: the task may still run there. It stays on a
+    drained node until its volumes have moved. The volumes and paths of its sidecars count too.
+    """
+    node = view.node(task.node_id)
+    if not task.node_id or not must_leave(node):
+        return False
+    if node is None or not is_live(task):
+        return True
+    group = [task, *filter(is_wanted, tasks_beside(view, task))]
+    if node.spec.availability is not Availability.DRAIN and any(is_only_place(view, member) for member in group):
+        return False
+    claims = [claim for member in group for claim in member.volumes]
+    if not claims:
+        return True
+    volumes = [volume for claim in claims if (volume := view.get(Volume, claim.volume_id)) is not None]
+    if node.spec.availability is Availability.DRAIN and not any(leaves_with_drain(view, each) for each in volumes):
+        return True
+    is_down = node.status.state is NodeState.DOWN
+    return is_down and not any(policy_of(view, volume.labels).waits for volume in volumes)

@@ -1,0 +1,38 @@
+"""Which networks are encrypted, and which nodes can have them."""
+
+from dataclasses import replace
+
+from core.model import Network, NetworkSpec, Node, StoreObject, Task
+from core.model.network import ENCRYPTED, is_encrypted
+from core.model.tunnels import WIREGUARD
+from manager.state.store import View
+
+
+def can_encrypt(node: Node) -> bool:
+    return node.description is not None and WIREGUARD in node.description.network_features
+
+
+def encryption_problem(node: Node) -> str:
+    """Return why the node cannot have encrypted networks, and what to do; empty if it can have them."""
+    if can_encrypt(node):
+        return ""
+    if node.description is None:
+        return "the node has not connected yet"
+    problem = node.description.encryption_problem or "; ".join(node.description.network_problems)
+    return problem or "its version of pyswarm does not support encrypted networks: update pyswarm on that node"
+
+
+def with_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:
+    """Return the spec of a new network, with the option `encrypted` if this is the cluster's default."""
+    if view.cluster is None or not view.cluster.spec.encrypt_networks or ENCRYPTED in spec.options:
+        return spec
+    return replace(spec, options={**spec.options, ENCRYPTED: "true"})
+
+
+def is_encrypted_ingress(item: StoreObject) -> bool:
+    return isinstance(item, Network) and item.spec.ingress and is_encrypted(item.spec.options)
+
+
+def uses_encrypted_network(view: View, task: Task) -> bool:
+    networks = (view.network(item.network_id) for item in task.addresses)
+    return any(network is not None and is_encrypted(network.spec.options) for network in networks)

@@ -1,0 +1,202 @@
+"""A finding: one problem or fact about an object of the cluster, with a code and a remedy."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from enum import IntEnum, StrEnum
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.model import Service, Task
+from core.model.routes import Route
+from core.units import format_duration
+
+_USUAL_WAIT = 10 * SECOND
+ROLLBACK_WARNING = 3600 * SECOND
+"""How long (ns) an automatic rollback or a failed release needs attention."""
+START_TIME = 30 * SECOND
+"""The time (ns) in which a program without a health check may still open its ports."""
+
+
+class Severity(IntEnum):
+    """The members are in the order in which findings are shown."""
+
+    ERROR = 0
+    """The subject does not work as specified."""
+    WARNING = 1
+    """The subject needs attention, but may work."""
+    PROGRESS = 2
+    """The subject is starting or being updated."""
+    NOTE = 3
+    """The subject works as specified."""
+
+
+class Code(StrEnum):
+    """The kind of a finding. Clients get these values, so they never change.
+
+    The docstrings of the members become the reference of the codes.
+    """
+
+    PLACEMENT = "placement"
+    """Tasks wait for a node, or no node can run them."""
+    DEPENDENCY = "dependency"
+    """The service waits for another service, or that service's tasks fail."""
+    FAILURES = "failures"
+    """Tasks have failed or were rejected."""
+    NOT_RESTARTED = "not-restarted"
+    """Tasks have ended, and the restart policy does not replace them."""
+    STARTING = "starting"
+    """Tasks have a node, but do not run yet."""
+    NOT_READY = "not-ready"
+    """A new task does not accept clients on its port, or responds with a server error."""
+    RUNNING = "running"
+    """Tasks run."""
+    HEALTH = "health"
+    """A running task fails its health check."""
+    NO_HEALTH_CHECK = "no-health-check"
+    """The service has no health check."""
+    NOT_LISTENING = "not-listening"
+    """A published port or a route leads to a port on which the task does not listen."""
+    NOT_INSPECTED = "not-inspected"
+    """The task's node has not reported its health check and its ports."""
+    PORT = "port"
+    """Nodes cannot serve a published port."""
+    NETWORK = "network"
+    """Nodes cannot set up a network, or may lose its packets."""
+    DATA_PATH = "data-path"
+    """The packets of networks do not pass between nodes, because a firewall blocks their UDP port."""
+    NAME = "name"
+    """A DNS name belongs to several services or containers."""
+    NODE = "node"
+    """A node is down or not ready."""
+    HOST = "host"
+    """A setting of a node's host may disturb networks."""
+    DAEMON = "daemon"
+    """Background work of a node's daemon has failed."""
+    REPAIR = "repair"
+    """In the last 24 hours, a node has removed a damaged image or undone an interrupted copy into a volume."""
+    QUORUM = "quorum"
+    """A manager cannot be reached, or the managers tolerate no failure."""
+    UPDATE = "update"
+    """An update or rollback runs, waits or is paused."""
+    ROLLED_BACK = "rolled-back"
+    """The last update has failed and was rolled back."""
+    RELEASE = "release"
+    """A stack's newest release runs, has failed or was reverted."""
+    REPLICAS = "replicas"
+    """The service is stopped, or not all of its tasks exist yet."""
+    IMAGE = "image"
+    """An image that the cluster stores lacks copies."""
+    VOLUME = "volume"
+    """A volume's data, backup or standby copy needs attention."""
+    VOLUME_TRANSFER = "volume-transfer"
+    """A volume is being moved or restored."""
+    PATH = "path"
+    """No node can give a service a path that it mounts."""
+    ROUTE = "route"
+    """A route responds, or the routers have not applied its last change."""
+    ROUTE_LABELS = "route-labels"
+    """A route has no effect."""
+    ROUTER = "router"
+    """No router runs, or a router cannot apply its configuration."""
+    CERTIFICATE = "certificate"
+    """A route's certificate is missing, expires or cannot be renewed."""
+    FAILING_REQUESTS = "failing-requests"
+    """All requests to a route have failed in the last minute."""
+    NO_SERVERS = "no-servers"
+    """A route has no healthy task, and responds with the status 503."""
+    CRON = "cron"
+    """The next, failed, skipped or missed runs of a cron job."""
+    AUTOSCALE = "autoscale"
+    """What the autoscaler measures, and why it does not act."""
+    SIDECAR = "sidecar"
+    """A sidecar has a problem, or waits for its main service."""
+
+
+class SubjectKind(StrEnum):
+    """Clients get these values, so they never change. The list of all findings has the members' order."""
+
+    CLUSTER = "cluster"
+    NODE = "node"
+    VOLUME = "volume"
+    PATH = "path"
+    IMAGE = "image"
+    STACK = "stack"
+    SERVICE = "service"
+    TASK = "task"
+    ROUTE = "route"
+
+
+class Subject(NamedTuple):
+    """The object that a finding is about. Routes and stacks have no id."""
+
+    kind: SubjectKind
+    name: str = ""
+    id: str = ""
+
+
+class Remedy(NamedTuple):
+    words: str
+    command: str = ""
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, self))
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """Programs decide by `code` and `severity`. The texts are for people, and may change."""
+
+    code: Code
+    severity: Severity
+    message: str
+    remedy: str = ""
+    task: Task | None = None
+    """The task whose container can show more."""
+    is_undecided: bool = False
+    """Whether the tasks may just need more time. Commands that wait do not end while there is such a finding."""
+    details: tuple[str, ...] = ()
+    """Lines from the task's node, such as the task's output. They can contain secrets: never store or log them."""
+    route: Route | None = None
+    url: str = ""
+    """The route's URL."""
+    port: int = 0
+    """The port in `task` to which the route leads."""
+    command: str = ""
+    """The command that carries out the remedy."""
+    subject: Subject | None = None
+    """The function that collects the findings about an object sets it, with `about`."""
+    services: tuple[str, ...] = ()
+    """In the list of all findings: the names of the services that the finding concerns."""
+
+    @property
+    def advice(self) -> str:
+        """The remedy and its command, as one text."""
+        return ": ".join(filter(None, (self.remedy, self.command)))
+
+    @property
+    def is_problem(self) -> bool:
+        return self.severity <= Severity.WARNING
+
+
+def about(subject: Subject, findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings with the most severe first. Those without a subject get `subject`."""
+    return in_order(item if item.subject else replace(item, subject=subject) for item in findings)
+
+
+def subject_of(service: Service) -> Subject:
+    return Subject(SubjectKind.SERVICE, service.spec.name, service.id)
+
+
+def in_order(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings with the most severe first."""
+    return sorted(findings, key=lambda finding: finding.severity)
+
+
+def severity_of_wait(duration: int) -> Severity:
+    """Return the severity of a wait that is usual during a start. `duration` is in nanoseconds."""
+    return Severity.PROGRESS if duration < _USUAL_WAIT else Severity.WARNING
+
+
+def whole_seconds(duration: int) -> str:
+    """Return a duration (ns) as text, rounded up to seconds."""
+    return format_duration(max(1, -(-duration // SECOND)) * SECOND)

@@ -1,0 +1,41 @@
+"""The names of nodes, and whether nodes can run tasks."""
+
+from core.model import Availability, Node, NodeState
+from manager.state.store import Event, EventKind, View
+
+
+def hostname_of(node: Node) -> str:
+    return node.description.hostname if node.description is not None and node.description.hostname else node.id
+
+
+def name_of_node(view: View, node_id: str, former: str = "") -> str:
+    """Return the node's hostname. For a removed node, return `former` or the id."""
+    node = view.node(node_id)
+    return hostname_of(node) if node is not None else former or node_id
+
+
+def has_feature(node: Node, feature: str) -> bool:
+    return node.description is not None and feature in node.description.volume_features
+
+
+def must_leave(node: Node | None) -> bool:
+    """Return whether tasks must leave the node. The state UNKNOWN is no reason to leave."""
+    return node is None or node.status.state is NodeState.DOWN or node.spec.availability is Availability.DRAIN
+
+
+def is_usable(node: Node | None) -> bool:
+    """Return whether the node accepts new tasks."""
+    return node is not None and node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
+
+
+def node_changed(event: Event) -> bool:
+    """Return whether the event may have changed which tasks a node can run."""
+    node, old = event.object, event.old
+    if not isinstance(node, Node):
+        return False
+    return (
+        event.kind is EventKind.DELETE
+        or not isinstance(old, Node)
+        or (node.spec, node.role, node.description) != (old.spec, old.role, old.description)
+        or (node.status.state, node.status.addr) != (old.status.state, old.status.addr)
+    )

@@ -1,0 +1,137 @@
+"""Reads the stored releases of stacks, and says what they keep. manager.control.releases makes and runs them."""
+
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import lru_cache
+from typing import NamedTuple
+
+from core.codec import dump, load
+from core.model import Release, ReleasedService, ReleaseSpecs, Service, ServiceSpec
+from core.settings.autoscale import with_kept_replicas
+from core.settings.defaults import without_defaults
+from core.settings.labels import STACK
+from core.settings.releases import ACTIVE, Action, State
+from manager.state.store import View
+
+
+class Specs(NamedTuple):
+    """`ReleaseSpecs` by the services' names."""
+
+    wanted: Mapping[str, ServiceSpec]
+    earlier: Mapping[str, ServiceSpec]
+
+
+def packed(specs: Specs) -> bytes:
+    return zlib.compress(dump(ReleaseSpecs(tuple(specs.wanted.values()), tuple(specs.earlier.values()))))
+
+
+@lru_cache(maxsize=32)
+def unpacked(data: bytes) -> Specs:
+    found = load(ReleaseSpecs, zlib.decompress(data)) if data else ReleaseSpecs()
+    return Specs({spec.name: spec for spec in found.specs}, {spec.name: spec for spec in found.earlier})
+
+
+def services_of(view: View, stack: str) -> dict[str, Service]:
+    return {service.spec.name: service for service in view.find(Service, "stack", stack)}
+
+
+def releases_of(view: View, stack: str) -> list[Release]:
+    """Return the stack's releases, the newest first. Only the newest can be active."""
+    return sorted(view.find(Release, "stack", stack), key=lambda release: -release.number)
+
+
+def newest_release(view: View, stack: str) -> Release | None:
+    return next(iter(releases_of(view, stack)), None)
+
+
+def active_release(view: View, stack: str) -> Release | None:
+    newest = newest_release(view, stack)
+    return newest if newest is not None and newest.state in ACTIVE else None
+
+
+def changed_services(release: Release) -> list[ReleasedService]:
+    return [member for member in release.services if member.action not in (Action.KEEP, Action.SKIP)]
+
+
+def changes_specs(release: Release) -> bool:
+    return any(member.action != Action.RUN for member in changed_services(release))
+
+
+def is_first(release: Release) -> bool:
+    """Return whether the stack has no earlier state to return to. Failed first releases leave none."""
+    earlier = unpacked(release.specs).earlier
+    lasting = [member for member in release.services if not (member.is_one_shot or member.had_completed)]
+    return not release.previous and not any(item.name in earlier or item.action == Action.KEEP for item in lasting)
+
+
+def last_change(releases: Sequence[Release]) -> Release | None:
+    """Return the release that a rollback without a number undoes."""
+    return next((item for item in releases if item.state != State.REVERTED and changes_specs(item)), None)
+
+
+def restorable(view: View, releases: Sequence[Release]) -> list[Release]:
+    """Return those of a stack's releases that a rollback with a number can restore."""
+    history = (view.cluster and view.cluster.spec.release_history) or 0
+    return [item for item in releases if item.state == State.SUCCEEDED and item.has_specs][:history]
+
+
+def pins(view: View) -> Iterator[tuple[str, Release]]:
+    """Yield the image references, secret ids and config ids that releases need, each with its release."""
+    for stack in sorted({release.stack for release in view.all(Release)}):
+        releases = releases_of(view, stack)
+        active = [item for item in releases if item.state in ACTIVE]
+        if active or services_of(view, stack):
+            for release in (*active, *restorable(view, releases)):
+                yield from ((pin, release) for pin in release.pins)
+            for release in filter(None, (*active, last_change(releases[len(active) :]))):
+                yield from ((pin, release) for pin in release.earlier_pins)
+
+
+def differing_services(view: View, release: Release) -> list[str]:
+    """Return the names of the services whose specs come neither from this release nor from its revert."""
+    services, (wanted, earlier) = services_of(view, release.stack), unpacked(release.specs)
+    unfinished = {member.name for member in changed_services(release) if release.state != State.SUCCEEDED}
+    return [
+        name
+        for name in sorted({*services, *wanted})
+        for spec in [services[name].spec if name in services else None]
+        if not is_same_spec(wanted.get(name), spec)
+        and not (name in unfinished and is_same_spec(earlier.get(name), spec))
+    ]
+
+
+def failed_task_id(view: View, service: Service) -> str:
+    """Return the id of the task that has made the newest release of the service's stack fail, if any."""
+    release = newest_release(view, service.spec.labels.get(STACK, ""))
+    return release.cause.task_id if release is not None and release.cause is not None else ""
+
+
+def has_same_settings(one: ServiceSpec, other: ServiceSpec) -> bool:
+    """Return whether two specs mean the same, apart from replicas, credentials and forced updates."""
+    return one == other or _comparable(one) == _comparable(other)
+
+
+def is_same_spec(spec: ServiceSpec | None, current: ServiceSpec | None) -> bool:
+    """Like `has_same_settings`, but compare the replicas unless the autoscaler sets them. None means no service."""
+    if spec is None or current is None:
+        return spec is current
+    return has_same_settings(spec, current) and count_of(with_kept_replicas(spec, current)) == count_of(current)
+
+
+def count_of(spec: ServiceSpec) -> int:
+    return 1 if spec.replicas is None else spec.replicas
+
+
+def _comparable(spec: ServiceSpec) -> ServiceSpec:
+    """Also sort the lists that Docker's command sorts in each update."""
+    task = without_defaults(spec.task)
+    container = replace(
+        task.container,
+        registry_auth="",
+        env=tuple(sorted(task.container.env, key=lambda variable: variable.partition("=")[0])),
+        secrets=tuple(sorted(task.container.secrets, key=repr)),
+        configs=tuple(sorted(task.container.configs, key=repr)),
+    )
+    task = replace(task, container=container, force_update=0, networks=tuple(sorted(task.networks, key=repr)))
+    return replace(spec, task=task, replicas=None)

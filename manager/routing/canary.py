@@ -1,0 +1,283 @@
+"""Runs the steps of canary updates: starts new tasks beside the old ones, and promotes them or rolls them back."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from math import ceil, sqrt
+
+from core.clock import SECOND
+from core.ids import IdSource
+from core.model import CanaryStatus, Service, Task, TaskState, UpdateState, UpdateStatus
+from core.model.traffic import RouteCounts
+from core.settings.canary import MIN_REQUESTS, Canary, valid_canary
+from core.units import format_duration
+from manager.orchestrator.rollout import PLACEMENT_LIMIT
+from manager.orchestrator.update_status import CANARY_FAILED, early_end
+from manager.queries.tasks import ended_by_itself, is_live, is_running, is_wanted, new_task, replicas_of, was_evicted
+from manager.routing.canary_status import fail, promote
+from manager.routing.traffic import ServiceTraffic
+from manager.state.store import Event, Transaction, View
+from manager.state.worklist import Timers, Worklist
+
+MAX_WRITES = 200
+"""A step ends when it has made at least this number of writes."""
+_PERIOD = SECOND
+"""The time (ns) between two checks of the traffic."""
+_STORE_PERIOD = 3 * SECOND
+"""The shortest time (ns) between two writes that change only the counts."""
+OPENING_TIME = 60 * SECOND
+"""For how long (ns) a canary may refuse connections. Without a health check, a task runs before its port is open."""
+_STANDARD_ERRORS = 3
+"""How clearly the old tasks must do better where chance could explain a difference."""
+_MIN_ABORTS = 5
+"""Fewer aborts never cause a rollback, because clients also leave for their own reasons."""
+_REPORT_DELAY = 2 * SECOND
+"""The time (ns) within which routers report the end of a request."""
+
+Traffic = Callable[[str], ServiceTraffic]
+"""Returns the sums of a service's requests. They never decrease, but each leader has its own."""
+
+
+@dataclass(slots=True)
+class _Observed:
+    """The state of a canary update that only this leader keeps."""
+
+    stored: CanaryStatus
+    status: CanaryStatus
+    """`stored` with the newest counts."""
+    sums: ServiceTraffic
+    """The sums that the counts include."""
+    refusing_since: dict[str, int]
+    """Maps the ids of the canaries that refuse connections to the time (ns) at which they began to."""
+    stored_at: int
+
+    def add(self, sums: ServiceTraffic, canaries: Sequence[Task], now: int) -> None:
+        new, old = sums.canary - self.sums.canary, sums.stable - self.sums.stable
+        self.sums = sums
+        refusing = (task.id for task in canaries if task.id in sums.refusing)
+        self.refusing_since = {task_id: self.refusing_since.get(task_id, now) for task_id in refusing}
+        if any(now < task.meta.updated_at + OPENING_TIME for task in canaries):
+            new = replace(new, failed_connections=0)
+        # Without a share, the requests went to the canaries of an earlier update.
+        self.status = _with_counts(self.status, new if self.status.share else RouteCounts(), old)
+
+
+class CanarySupervisor:
+    """Implements `manager.state.controller_runner.Controller`.
+
+    It must run before ReplicatedOrchestrator, which would restart a failed canary.
+    """
+
+    def __init__(self, ids: IdSource, traffic: Traffic) -> None:
+        self._ids = ids
+        self._traffic = traffic
+        self._services: Worklist[str] = Worklist()
+        self._timers: Timers[str] = Timers()
+        self._observed: dict[str, _Observed] = {}
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        self._services.extend(service.id for service in tx.services() if service.canary)
+        return now
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        for event in events:
+            item = event.object
+            if isinstance(item, Service) and item.canary:
+                self._services.add(item.id)
+            elif isinstance(item, Task) and item.service_id in self._observed:
+                self._services.add(item.service_id)
+        self._services.extend(self._timers.take_due(now))
+        # There is no limit on the services of one step, so that no failed canary is restarted before it is seen.
+        # A full transaction also stops the restarts.
+        limit = tx.mark + MAX_WRITES
+        while self._services and not tx.is_full:
+            self._process(tx, self._services.pop(), limit, now)
+        return now if self._services or tx.mark >= limit else self._timers.next
+
+    def _process(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
+        service = tx.service(service_id)
+        settings = valid_canary(service.spec.labels) if service is not None else None
+        if service is None or service.canary is None or settings is None:
+            self._observed.pop(service_id, None)
+            return
+        canaries = [task for task in tx.tasks_of_service(service_id) if task.is_canary and is_wanted(task)]
+        sums, seen = self._traffic(service_id), self._observed.get(service_id)
+        if seen is None or seen.stored != service.canary:
+            seen = self._observed[service_id] = _Observed(service.canary, service.canary, sums, {}, now)
+        seen.add(sums, canaries, now)
+        status = seen.status
+        self._timers.set(service_id, now + _PERIOD)
+        failure = _failed_task(canaries, seen.refusing_since, now)
+        if failure := failure or too_many_errors(status, settings) or too_many_aborts(status, settings):
+            fail(tx, service, failure, now)
+            return
+        running = sum(is_running(tx, task) for task in canaries)
+        if running and not seen.refusing_since and _has_passed(status, settings, now):
+            if status.step + 1 < len(settings.steps):
+                status = replace(status, step=status.step + 1, step_started_at=0)
+            elif not settings.is_manual:
+                promote(tx, service, "the canary was promoted", now)
+                return
+        needed = tasks_for(settings, status.step, replicas_of(service))
+        if (missing := min(needed - len(canaries), limit - tx.mark)) > 0:
+            for slot in _free_slots(tx, service, canaries)[:missing]:
+                tx.create(replace(new_task(service, slot, "", self._ids, now, TaskState.RUNNING), is_canary=True))
+        if tx.mark >= limit:
+            self._timers.set(service_id, now)
+        if not status.step_started_at and 0 < needed <= running and not _has_earlier_canaries(tx, service, now):
+            status = _started(status, settings.steps[status.step], now)
+        if _store(tx, service, status, _message(service, status, settings, now), seen.stored_at, now):
+            seen.stored, seen.status, seen.stored_at = status, status, now
+
+
+def tasks_for(settings: Canary, step: int, replicas: int) -> int:
+    """Return the number of canaries of a step. A step without requests has the tasks of the next step."""
+    share = next((share for share in settings.steps[step:] if share), 100)
+    return ceil(replicas * share / 100)
+
+
+def too_many_errors(status: CanaryStatus, settings: Canary) -> str:
+    """Return why the counts require a rollback, or an empty string.
+
+    If the old tasks exceed the limit too, for example because a database is down, then either side is worse by chance
+    half of the time. So the new tasks must then be clearly worse.
+    """
+    if status.requests < MIN_REQUESTS:
+        return ""
+    if 100 * status.errors <= settings.max_errors * status.requests:
+        return ""
+    old_tasks_fail = 100 * status.old_errors > settings.max_errors * status.old_requests
+    if old_tasks_fail and not _is_clearly_worse(status.errors, status.requests, status.old_errors, status.old_requests):
+        return ""
+    compared = f", and {status.old_errors} of {status.old_requests} to the old tasks" if status.old_requests else ""
+    return (
+        f"{CANARY_FAILED}{status.errors} of {status.requests} requests to the new tasks failed "
+        f"({100 * status.errors / status.requests:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
+    )
+
+
+def too_many_aborts(status: CanaryStatus, settings: Canary) -> str:
+    """Return why the clients that have left require a rollback, or an empty string. Tasks that hang cause no errors.
+
+    Some clients always leave, and all clients of an endless stream do. So the new tasks must be clearly worse.
+    """
+    total, old_total = status.requests + status.aborts, status.old_requests + status.old_aborts
+    if total < MIN_REQUESTS or status.aborts < _MIN_ABORTS or 100 * status.aborts <= settings.max_errors * total:
+        return ""
+    if old_total and not _is_clearly_worse(status.aborts, total, status.old_aborts, old_total):
+        return ""
+    compared = f", and on {status.old_aborts} of {old_total} to the old tasks" if old_total else ""
+    return (
+        f"{CANARY_FAILED}clients gave up on {status.aborts} of {total} requests to the new tasks "
+        f"({100 * status.aborts / total:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
+    )
+
+
+def _is_clearly_worse(bad: int, total: int, old_bad: int, old_total: int) -> bool:
+    """Return whether the first rate is higher than the second by a two-proportion z-test."""
+    both = (bad + old_bad) / (total + old_total)
+    return bad / total - old_bad / old_total > _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / total + 1 / old_total))
+
+
+def _started(status: CanaryStatus, share: int, now: int) -> CanaryStatus:
+    """Return the status at the start of a step. If old tasks get no more requests, keep their counts to compare."""
+    if share == 100:
+        return replace(status, share=share, step_started_at=now, requests=0, errors=0, aborts=0)
+    return CanaryStatus(status.old_version, status.step, share, now)
+
+
+def _has_earlier_canaries(view: View, service: Service, now: int) -> bool:
+    """Return whether routers may still report requests of stopped canaries, which would count against the new ones."""
+    stopped = (task for task in view.tasks_of_service(service.id) if task.is_canary and not is_wanted(task))
+    return any(is_running(view, task) or now < task.meta.updated_at + _REPORT_DELAY for task in stopped)
+
+
+def _with_counts(status: CanaryStatus, new: RouteCounts, old: RouteCounts) -> CanaryStatus:
+    """Add the counts. A failed connection counts as a failed request, also if another task has then served it."""
+    return replace(
+        status,
+        requests=status.requests + new.requests + new.failed_connections,
+        errors=status.errors + new.server_errors + new.failed_connections,
+        old_requests=status.old_requests + old.requests + old.failed_connections,
+        old_errors=status.old_errors + old.server_errors + old.failed_connections,
+        aborts=status.aborts + new.aborts,
+        old_aborts=status.old_aborts + old.aborts,
+    )
+
+
+def _failed_task(canaries: Iterable[Task], refusing_since: Mapping[str, int], now: int) -> str:
+    """Return the failure of a canary that has ended, refuses connections or has not started in time, if any."""
+    for task in canaries:
+        if ended_by_itself(task) and not was_evicted(task):
+            return early_end(task)
+        if now >= refusing_since.get(task.id, now) + OPENING_TIME:
+            return f"because task {task.id} has refused the routers' connections for {format_duration(OPENING_TIME)}"
+        check = task.spec.container.health_check
+        limit = PLACEMENT_LIMIT + (check.start_period if check else 0)
+        if task.status.state < TaskState.RUNNING and now >= (task.meta.created_at or now) + limit:
+            problem = "has found no node" if task.status.state < TaskState.ASSIGNED else "has not become healthy"
+            return f"because task {task.id} {problem} for {format_duration(limit)}: {task.status.err}".rstrip(": ")
+    return ""
+
+
+def _is_over(status: CanaryStatus, settings: Canary, now: int) -> bool:
+    return 0 < status.step_started_at <= now - settings.interval
+
+
+def _has_passed(status: CanaryStatus, settings: Canary, now: int) -> bool:
+    return _is_over(status, settings, now) and (not status.share or status.requests >= MIN_REQUESTS)
+
+
+def _free_slots(view: View, service: Service, canaries: Iterable[Task]) -> list[int]:
+    """Return the slots without a canary. Those whose old task has ended for good come first."""
+    taken = {task.slot for task in canaries}
+    found = [
+        (any(map(is_live, tasks)), int(slot))
+        for slot, tasks in view.slots(service.id).items()
+        if slot not in taken and any(task.desired_state < TaskState.REMOVE for task in tasks)
+    ]
+    return [slot for _, slot in sorted(found)]
+
+
+def _message(service: Service, status: CanaryStatus, settings: Canary, now: int) -> str:
+    """Return what the update does or waits for. The text has no counts, so it changes seldom."""
+    share = settings.steps[status.step]
+    step = f"canary step {status.step + 1} of {len(settings.steps)}"
+    if not replicas_of(service):
+        return f"{step}: waiting, because the service has 0 replicas"
+    if not status.step_started_at:
+        return f"{step}: starting new tasks for {share}% of the requests"
+    text = f"{step}: new tasks get {share}% of the requests"
+    if wait := _awaited(service.spec.name, status, settings, now):
+        return f"{text}; waiting for {wait}"
+    return f"{text} for {format_duration(settings.interval)}"
+
+
+def awaited(service: Service, now: int) -> str:
+    """Return what the service's canary waits for besides the end of its interval; empty if there is nothing."""
+    status, settings = service.canary, valid_canary(service.spec.labels) if service.canary else None
+    if status is None or settings is None or not status.step_started_at or not replicas_of(service):
+        return ""
+    return _awaited(service.spec.name, status, settings, now)
+
+
+def _awaited(name: str, status: CanaryStatus, settings: Canary, now: int) -> str:
+    if settings.is_manual and status.step + 1 == len(settings.steps):
+        return f"`pyswarm service promote {name}`"
+    if _is_over(status, settings, now) and not _has_passed(status, settings, now):
+        return f"{MIN_REQUESTS} responses, or for `pyswarm service promote {name}`"
+    return ""
+
+
+def _store(tx: Transaction, service: Service, status: CanaryStatus, message: str, stored_at: int, now: int) -> bool:
+    """Store the status if it has changed enough. Return whether it was stored.
+
+    Counts must have grown by a tenth, which makes the writes and events of a long step ever rarer.
+    """
+    stored, update = service.canary, service.update_status or UpdateStatus(UpdateState.UPDATING, now)
+    assert stored is not None
+    is_same = (status.step, status.step_started_at, message) == (stored.step, stored.step_started_at, update.message)
+    has_grown = 10 * (status.requests + status.aborts) > 11 * (stored.requests + stored.aborts)
+    if is_same and not (has_grown and now >= stored_at + _STORE_PERIOD):
+        return False
+    tx.update(replace(service, canary=status, update_status=replace(update, message=message)))
+    return True

@@ -1,0 +1,89 @@
+"""Checks that a service's old and new tasks can run side by side, and promotes canaries."""
+
+from core.errors import FailedPrecondition, InvalidArgument, ServiceRefused
+from core.model import EndpointSpec, PublishMode, Service, ServiceMode, ServiceSpec, Volume
+from core.settings.canary import canary_of
+from core.settings.routes import route_fields, valid_routes
+from core.settings.volumes import SHARING, Sharing, settings_of
+from manager.orchestrator.ordered import ORDERED, is_ordered
+from manager.queries.lookup import find_service
+from manager.queries.mounts import mounted_by
+from manager.routing.canary_status import needs_canary, old_spec, promote
+from manager.state.store import Transaction, View
+
+MAX_REPLICAS = 250
+"""A promotion changes all tasks in one log entry."""
+
+
+def check_canary(view: View, spec: ServiceSpec, service: Service | None) -> None:
+    """Raise InvalidArgument for canary labels that are malformed, or that cannot work with the rest of `spec`.
+
+    `service` is the stored service; None for a new one.
+    """
+    try:
+        if canary_of(spec.labels) is None:
+            return
+    except InvalidArgument as error:
+        raise ServiceRefused(spec.name, error.message) from None
+    if reason := _obstacle(spec) or _exclusive_volume(view, spec):
+        raise InvalidArgument(f"service {spec.name} cannot have a canary, because {reason}, or leave out the canary")
+    if service is not None and needs_canary(view, service, spec) and (change := _shared_change(view, service, spec)):
+        raise InvalidArgument(
+            f"a canary update of service {spec.name} cannot {change}, because the old tasks keep serving: "
+            "leave out the canary for this update"
+        )
+
+
+def promote_service(tx: Transaction, ref: str, now: int, by: str = "") -> None:
+    """Skip the remaining steps of a canary update. Raise NotFound, or FailedPrecondition if there is no canary."""
+    service = find_service(tx, ref)
+    if service.canary is None:
+        last = f" ({service.update_status.message})" if service.update_status else ""
+        raise FailedPrecondition(f"service {service.spec.name} has no canary to promote{last}")
+    promote(tx, service, f"the canary was promoted by {by or 'hand'}", now)
+
+
+def _obstacle(spec: ServiceSpec) -> str:
+    if spec.mode is not ServiceMode.REPLICATED:
+        return f"it is {'a job' if spec.mode.is_job else 'global'}: use a replicated service"
+    if not route_fields(spec.labels):
+        return "it has no route whose requests could be divided: add a route"
+    if is_ordered(spec):
+        return f"an ordered service runs one task in each slot: remove the label {ORDERED}"
+    if (spec.replicas or 0) > MAX_REPLICAS:
+        return f"it has more than {MAX_REPLICAS} replicas: use fewer"
+    if address := next(filter(None, (network.address for network in spec.task.networks)), ""):
+        return f"two tasks cannot share the fixed address {address}: remove the address"
+    if any(port.publish_mode is PublishMode.HOST for port in (spec.endpoint or EndpointSpec()).ports):
+        return "a port in host mode would send new tasks more than their share: publish it in ingress mode"
+    return ""
+
+
+def _exclusive_volume(view: View, spec: ServiceSpec) -> str:
+    """The number of replicas does not matter, because it can change during the update."""
+    for mounted in mounted_by(Service(spec=spec), 1):
+        volume = view.named(Volume, mounted.name)
+        labels = {**mounted.labels, **(volume.spec.labels if volume is not None else {})}
+        if not mounted.is_read_only and settings_of(labels).sharing is not Sharing.ALL:
+            return (
+                f"old and new tasks would both write to volume {mounted.name}: mount it read-only, give it the label "
+                f"{SHARING}={Sharing.ALL} if several writers are safe"
+            )
+    return ""
+
+
+def _shared_change(view: View, service: Service, spec: ServiceSpec) -> str:
+    """Return a change that would affect the old tasks too, or an empty string."""
+    old = old_spec(service)
+    before, after = old.endpoint or EndpointSpec(), spec.endpoint or EndpointSpec()
+    if before.mode is not after.mode or set(before.ports) != set(after.ports):
+        return "change its published ports or its endpoint mode"
+    kept = {reference.network_id.lower() for reference in spec.task.networks}  # ids or names
+    for network in filter(None, (view.network(reference.network_id) for reference in old.task.networks)):
+        if kept.isdisjoint((network.id, network.spec.name.lower())):
+            return f"remove it from the network {network.spec.name}"
+    protocols = {route.key: route.protocol for route in valid_routes(old.labels)}
+    for route in valid_routes(spec.labels):
+        if protocols.get(route.key, route.protocol) != route.protocol:
+            return f"change the protocol of the route {route.key}"
+    return ""

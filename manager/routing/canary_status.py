@@ -1,0 +1,96 @@
+"""Begins and ends canary updates. `Service.canary` holds their state.
+
+A canary task runs in the same slot as an old task. The old spec stays in `Service.previous_spec`, so a rollback finds
+it, and its secrets, configs, networks and images are kept. Each end changes the service and its tasks in one
+transaction, because the routers must never see tasks of both specs without a share.
+"""
+
+from dataclasses import replace
+
+from core.model import CanaryStatus, Service, ServiceSpec, TaskState, UpdateOrder, UpdateState, UpdateStatus
+from core.settings.canary import valid_canary
+from core.settings.routes import PREFIX, valid_routes
+from manager.orchestrator.update_status import config_of, roll_back
+from manager.queries.route_owners import route_conflict
+from manager.queries.tasks import is_live, is_running, is_wanted, replaces_tasks, want
+from manager.state.store import Transaction, View
+
+
+def old_spec(service: Service) -> ServiceSpec:
+    """Return the spec of the tasks that are no canaries."""
+    return service.previous_spec if service.canary and service.previous_spec else service.spec
+
+
+def needs_canary(view: View, service: Service, spec: ServiceSpec) -> bool:
+    """Return whether an update of the service to `spec` begins or continues a canary update.
+
+    Without old tasks that serve routes, there is nothing to protect, and nothing to compare new tasks with.
+    """
+    old = old_spec(service)
+    if valid_canary(spec.labels) is None or not replaces_tasks(old.task, spec.task):
+        return False
+    tasks = view.tasks_of_service(service.id)
+    return service.canary is not None or (
+        bool(valid_routes(old.labels)) and any(is_live(task) and is_running(view, task) for task in tasks)
+    )
+
+
+def store_update(tx: Transaction, before: Service, after: Service) -> None:
+    """Store `after`, which has a user's new spec. Begin, continue or end a canary update as this spec requires."""
+    is_needed = needs_canary(tx, before, after.spec)
+    if before.canary is None:
+        tx.update(replace(after, canary=CanaryStatus(before.spec_version)) if is_needed else after)
+        return
+    old = old_spec(before)
+    if replaces_tasks(before.spec.task, after.spec.task):
+        stop_canaries(tx, before)
+        status = CanaryStatus(before.canary.old_version) if is_needed else None
+        tx.update(replace(after, previous_spec=old, canary=status))
+        return
+    if after.spec.replicas != before.spec.replicas:
+        old = replace(old, replicas=after.spec.replicas)  # a rollback must not undo the scaling
+    after = replace(after, previous_spec=old, update_status=before.update_status)
+    former, wanted = valid_canary(before.spec.labels), valid_canary(after.spec.labels)
+    if former is None or wanted is None or not is_needed:
+        promote(tx, after, "the canary was ended", before.meta.updated_at)
+    elif former.steps != wanted.steps:
+        share = min(before.canary.share, wanted.steps[0])
+        tx.update(replace(after, canary=CanaryStatus(before.canary.old_version, share=share)))
+    else:
+        tx.update(after)
+
+
+def promote(tx: Transaction, service: Service, reason: str, now: int) -> None:
+    """Turn the canaries into ordinary tasks, and stop the old tasks in the slots of those that run.
+
+    A rolling update then replaces the other old tasks. The old tasks' share therefore never increases.
+    """
+    starts_first = config_of(tx, service).order is UpdateOrder.START_FIRST
+    for task in [task for task in tx.tasks_of_service(service.id) if task.is_canary and is_wanted(task)]:
+        runs = is_running(tx, task)
+        if not (runs or starts_first):
+            # With stop-first, the rolling update would stop the old tasks of all such slots at once.
+            want(tx, task, TaskState.SHUTDOWN)
+            continue
+        for old in [old for old in tx.tasks_of_slot(service.id, task.slot) if runs and not old.is_canary]:
+            want(tx, old, TaskState.SHUTDOWN)
+        tx.change(task, is_canary=False)
+    started_at = service.update_status.started_at if service.update_status else now
+    status = UpdateStatus(UpdateState.UPDATING, started_at, message=f"update in progress: {reason}")
+    tx.update(replace(service, canary=None, spec_version=service.spec_version + 1, update_status=status))
+
+
+def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
+    """Stop the canaries, and restore the old spec. Keep the present routes if another service has taken an old one."""
+    old = old_spec(service)
+    if conflict := route_conflict(tx, old, service.spec):
+        others = {key: value for key, value in old.labels.items() if not key.startswith(PREFIX)}
+        routes = {key: value for key, value in service.spec.labels.items() if key.startswith(PREFIX)}
+        old, failure = replace(old, labels=others | routes), f"{failure}; the routes were kept, because {conflict}"
+    stop_canaries(tx, service)
+    roll_back(tx, replace(service, previous_spec=old), failure, now)
+
+
+def stop_canaries(tx: Transaction, service: Service) -> None:
+    for task in [task for task in tx.tasks_of_service(service.id) if task.is_canary]:
+        want(tx, task, TaskState.SHUTDOWN)

@@ -1,0 +1,126 @@
+"""Checks DNS before the authority does, because failed validations count towards its rate limits."""
+
+import asyncio
+import errno
+import secrets
+from collections.abc import Collection
+from contextlib import suppress
+from typing import TYPE_CHECKING
+from urllib.parse import urljoin, urlsplit
+
+import aiohttp
+
+from core.model.router import AcmeSettings
+from core.settings.acme import LETS_ENCRYPT, directory_of
+from core.settings.routes import CHALLENGE_PATH
+from core.text import printable
+from core.words import shortened
+from manager.routing.certificates.acme.addresses import Probe, Response, check_records, check_responses
+from manager.routing.certificates.acme.failure import Cause, Failure
+from manager.routing.certificates.acme.libraries import load_libraries
+
+if TYPE_CHECKING:
+    from manager.routing.certificates.acme.lookups import Lookups
+
+_TIMEOUT = 4.0
+"""Seconds for all requests to one address."""
+_ATTEMPTS = 5
+"""A node can publish the router's port a moment after the router has started."""
+_PAUSE = 0.4
+_MAX_ADDRESSES = 32
+_MAX_REDIRECTS = 10
+"""As many as Let's Encrypt follows."""
+_PROPAGATION_TIMEOUT = 600.0
+
+
+async def find_addresses(settings: AcmeSettings, name: str) -> list[str]:
+    """Return the addresses of `name`. Raise Failure if the authority cannot use them."""
+    addresses = (await (await _lookups(settings)).addresses(name))[:_MAX_ADDRESSES]
+    check_records(name, addresses, must_be_public=directory_of(settings) == LETS_ENCRYPT)
+    return addresses
+
+
+async def check_addresses(
+    settings: AcmeSettings, name: str, addresses: Collection[str], port: int, thumbprint: str, nodes: Collection[str]
+) -> None:
+    """Request a challenge from each address, as the authority will. Raise Failure unless the routers respond.
+
+    Unlike a comparison with the nodes' addresses, this accepts NAT, floating addresses and load balancers.
+    """
+    probes = dict.fromkeys(addresses, Probe(Response.ROUTER))
+    unknown = [address for address in addresses if address not in settings.public_addresses]
+    # Like the authority, this accepts any certificate after a redirect to HTTPS.
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True, ssl=False)) as session:
+        requests = (_probe(session, settings, name, address, port, thumbprint) for address in unknown)
+        results = await asyncio.gather(*requests)
+    check_responses(name, probes | dict(zip(unknown, results, strict=True)), nodes)
+
+
+async def wait_for_record(settings: AcmeSettings, record: str, value: str) -> None:
+    """Wait until all name servers have the TXT record. Raise Failure after ten minutes."""
+    lookups, pause, problem = await _lookups(settings), 0.5, ""
+    try:
+        async with asyncio.timeout(_PROPAGATION_TIMEOUT):
+            while True:
+                try:
+                    if await lookups.has_text(record, value):
+                        return
+                    problem = "check that the job changes the right zone"
+                except Failure as failure:
+                    problem = failure.message
+                await asyncio.sleep(pause)
+                pause = min(1.3 * pause, 10)
+    except TimeoutError:
+        raise Failure(
+            Cause.REFUSED, f"the DNS job has succeeded, but the TXT record {record} has not appeared: {problem}"
+        ) from None
+
+
+async def _lookups(settings: AcmeSettings) -> "Lookups":
+    await load_libraries()
+    from manager.routing.certificates.acme.lookups import Lookups
+
+    return Lookups(settings.resolvers)
+
+
+async def _probe(
+    session: aiohttp.ClientSession, settings: AcmeSettings, name: str, address: str, port: int, thumbprint: str
+) -> Probe:
+    token = secrets.token_urlsafe(32)
+    path, expected = f"{CHALLENGE_PATH}/{token}", f"{token}.{thumbprint}".encode()
+    result = Probe(Response.NONE)
+
+    async def follow_redirects() -> bool:
+        nonlocal result
+        url, host, target = urlsplit(f"http://{name}:{port}{path}"), name, address
+        for hop in range(_MAX_REDIRECTS + 1):
+            direct = url._replace(netloc=f"{f'[{target}]' if ':' in target else target}:{url.port or ''}").geturl()
+            sni = host if url.scheme == "https" else None
+            async with session.get(direct, headers={"Host": host}, server_hostname=sni, allow_redirects=False) as got:
+                status = f"{result.seen}, then status {got.status}" if hop else f"status {got.status}"
+                if got.status not in (301, 302, 303, 307, 308):
+                    result = Probe(Response.REDIRECT if hop else Response.OTHER, status)
+                    return got.status == 200 and await got.content.readexactly(len(expected)) == expected
+                url = urlsplit(urljoin(url.geturl(), got.headers.get("Location", "")))
+            # Without the token and the query, the message stays the same, and is stored only once.
+            location = url._replace(query="").geturl().replace(token, "TOKEN")
+            result = Probe(Response.REDIRECT, printable(shortened(f"{status} to {location}", 200)))
+            if url.path != path or not url.hostname:
+                break  # a foreign server must not make the leader request other paths
+            if url.hostname != host:
+                host, target = url.hostname, (await find_addresses(settings, url.hostname))[0]
+        return False
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_TIMEOUT):
+            for attempt in range(_ATTEMPTS):
+                await asyncio.sleep(_PAUSE if attempt else 0)
+                try:
+                    if await follow_redirects():
+                        return Probe(Response.ROUTER)
+                except aiohttp.ClientConnectorError as error:
+                    if error.errno in (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
+                        return result if result.seen else Probe(Response.NO_ROUTE)
+                except (aiohttp.ClientError, EOFError, ValueError, Failure):
+                    continue
+    return result

@@ -1,0 +1,52 @@
+"""Findings about the certificate of a route's host name."""
+
+from collections.abc import Iterator
+
+from core.clock import SECOND
+from core.model.certificates import OWN
+from manager.queries.finding import Code, Finding, Remedy, Severity
+from manager.routing.certificates.choice import Choice, expires_soon
+
+_HOUR = 3600 * SECOND
+_DAY = 24 * _HOUR
+_LIST = Remedy("to see all certificates", "pyswarm cert ls")
+
+
+def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> Iterator[Finding]:
+    """Yield what is wrong with the certificate. A route answers without the certificate of a name that redirects."""
+    certificate, fatal = choice.certificate, Severity.WARNING if is_redirect else Severity.ERROR
+    if certificate is None:
+        message = choice.problem if choice.names_host else f"no certificate for {host}: {choice.problem}"
+        if choice.is_blocked:
+            yield Finding(Code.CERTIFICATE, fatal, message, _LIST.words, command=_LIST.command)
+        else:
+            yield Finding(Code.CERTIFICATE, Severity.PROGRESS, message, is_undecided=True)
+        return
+    left = certificate.not_after - now
+    remedy, command = Remedy(choice.problem) if choice.problem else _LIST
+    if certificate.spec.issuer == OWN and not choice.problem:
+        remedy, command = f"store a new one in {certificate.spec.name}, with `pyswarm secret update`", ""
+    if left <= 0:
+        yield Finding(
+            Code.CERTIFICATE,
+            fatal,
+            f"the certificate for {host} expired {_roughly(-left)} ago",
+            remedy,
+            command=command,
+        )
+    elif expires_soon(certificate, now):
+        message = f"the certificate for {host} expires in {_roughly(left)}"
+        yield Finding(Code.CERTIFICATE, Severity.WARNING, message, remedy, command=command)
+    elif choice.problem:
+        message = f"the certificate for {host} is valid for {_roughly(left)}, but cannot be renewed"
+        yield Finding(
+            Code.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy, command=command
+        )
+
+
+def _roughly(duration: int) -> str:
+    """Return a duration (ns) in whole days, hours or minutes."""
+    for unit, size in (("days", _DAY), ("hours", _HOUR), ("minutes", 60 * SECOND)):
+        if duration >= 2 * size:
+            return f"{duration // size} {unit}"
+    return "less than 2 minutes"

@@ -1,0 +1,69 @@
+"""Decides which tasks get requests from routers, and on which ports."""
+
+from collections.abc import Mapping, Sequence
+
+from core.model import PortConfig, Service, Task
+from core.model.routes import Route
+from core.model.routing import RouteServer
+from core.settings.routes import valid_routes
+from manager.queries.ingress_network import route_address
+from manager.queries.sidecars import may_serve
+from manager.queries.tasks import is_dirty, is_running, is_wanted
+from manager.state.store import View
+
+
+class ServiceServers:
+    """The servers of one spec version of a service."""
+
+    def __init__(self, routes: Sequence[Route]) -> None:
+        self.routes = tuple(routes)
+        self.servers: dict[str, RouteServer] = {}
+        """The keys are task ids."""
+        self._ports: dict[tuple[int, tuple[PortConfig, ...]], Mapping[str, int]] = {}
+        """A cache for `_earlier_ports`, which is slow with many routes."""
+
+    def update(self, view: View, service: Service, task_id: str) -> bool:
+        """Add the task if it is running, healthy and reachable, or else remove it. Return whether this is a change."""
+        task, old = view.task(task_id), self.servers.pop(task_id, None)
+        if task is not None and _is_healthy(view, task) and (address := route_address(view, task)):
+            self.servers[task_id] = RouteServer(task_id, address, task.is_canary, self._ports_of(view, task, service))
+        return self.servers.get(task_id) != old
+
+    def _ports_of(self, view: View, task: Task, service: Service) -> Mapping[str, int]:
+        if not is_dirty(view, task, service):
+            return {}
+        key = task.spec_version, task.ports
+        if key not in self._ports:
+            self._ports[key] = _earlier_ports(task, service, self.routes)
+        return self._ports[key]
+
+
+def server_of(view: View, task: Task, service: Service, routes: Sequence[Route]) -> RouteServer | None:
+    """Return the task as a server of `routes`; None if it gets no requests."""
+    found = ServiceServers(routes)
+    found.update(view, service, task.id)
+    return found.servers.get(task.id)
+
+
+def _is_healthy(view: View, task: Task) -> bool:
+    """An agent removes the container's address from the status of an unhealthy task."""
+    container = task.status.container
+    has_address = container is not None and container.address != ""
+    return has_address and is_wanted(task) and is_running(view, task) and may_serve(view, task)
+
+
+def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Mapping[str, int]:
+    """Return `RouteServer.ports` for a task that an update replaces, because the update may change port or protocol."""
+    previous = service.previous_spec
+    # A task outlives changes of labels, so its own copy of the labels can be older than the previous spec.
+    labels = previous.labels if previous is not None and previous.task == task.spec else task.spec.service_labels
+    earlier = {route.key: route for route in valid_routes(labels)}
+    protocols = {route.port: route.protocol for route in earlier.values()}
+    published = {port.target_port for port in task.ports}
+    ports = {}
+    for route in routes:
+        port = earlier.get(route.key, route).port
+        serves = protocols[port] == route.protocol if port in protocols else port in published
+        if not serves or port != route.port:
+            ports[route.key] = port if serves else 0
+    return ports

@@ -1,0 +1,54 @@
+"""Raises the cluster's feature level (core.levels) once all managers support a higher level."""
+
+import asyncio
+from dataclasses import replace
+
+from core.errors import PyswarmError
+from core.ids import new_id
+from core.levels import LEVEL
+from core.logs import logger
+from manager.queries.ingress_network import NETWORKS_SINCE, create_ingress_network
+from manager.state.replicator import Replicator
+from manager.state.store import Store, Transaction
+from manager.state.store.level import level_of
+from raft import RaftNode
+
+_INTERVAL = 1.0
+"""Seconds between two checks of the managers' levels."""
+
+log = logger("manager.levels")
+
+
+class LevelKeeper:
+    """Runs only on the leader.
+
+    The cluster's level never decreases. Managers that support only a lower level cannot join or lead.
+    """
+
+    def __init__(self, store: Store, replicator: Replicator, raft: RaftNode) -> None:
+        self._store = store
+        self._replicator = replicator
+        self._raft = raft
+
+    async def run(self) -> None:
+        """Run until the cluster has the level of this software."""
+        while self._store.cluster is None or level_of(self._store) < LEVEL:
+            if self._can_rise():
+                try:
+                    await self._replicator.update(self._raise)
+                except PyswarmError as error:
+                    log.info("the cluster's feature level is not raised yet", reason=error.message)
+            await asyncio.sleep(_INTERVAL)
+
+    def _can_rise(self) -> bool:
+        return self._store.cluster is not None and self._raft.levels.lowest > level_of(self._store)
+
+    def _raise(self, tx: Transaction) -> None:
+        """Raise the cluster's level to the highest level that all managers support."""
+        level, present = min(LEVEL, self._raft.levels.lowest), level_of(tx)
+        if tx.cluster is not None and level > present:
+            self._raft.levels.required = level  # from now on, no manager with a lower level can join
+            tx.update(replace(tx.cluster, level=level))
+            if present < NETWORKS_SINCE <= level:
+                create_ingress_network(tx, new_id())
+            log.info("all managers support a higher feature level; raising the cluster's level", feature_level=level)

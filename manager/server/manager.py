@@ -1,0 +1,353 @@
+"""One manager: its store, its Raft member, its gRPC services, and the leader's loops."""
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+
+import grpc
+
+from core.clock import Clock, WallClock
+from core.errors import FailedPrecondition, PyswarmError, Unavailable
+from core.event_loop import catch_up_with_grpc
+from core.faults import keep_all_running, keep_running
+from core.ids import new_id
+from core.logs import logger
+from core.model import Cluster
+from core.model.certificates import ACME, INTERNAL
+from core.model.traffic import RoutingStatus
+from core.ports import JOINING_OFFSET
+from core.progress import describe_log
+from identity.access import AccessInterceptor
+from identity.channels import SERVER_OPTIONS, listen, with_longer_timeouts
+from identity.credentials import Credentials
+from identity.model import NodeIdentity
+from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
+from manager.control import Control, RoutedControl, add_control_to_server
+from manager.control.releases.controller import ReleaseSupervisor
+from manager.controllers import new_controllers
+from manager.dispatcher import Dispatcher, DispatcherServicer
+from manager.dispatcher.admission import SessionAdmission
+from manager.images.downloads import Downloader
+from manager.networks.attachment_service import AttachmentsServicer
+from manager.queries.ingress_network import create_ingress_network
+from manager.routing.certificates.acme.issuer import AcmeIssuer
+from manager.routing.certificates.acme.libraries import load_after_consent
+from manager.routing.certificates.internal import InternalIssuer
+from manager.routing.certificates.issuer import Issuer
+from manager.routing.certificates.issuing import IssuingLoop
+from manager.routing.image_maker import RouterImageMaker
+from manager.routing.traffic import TrafficTable
+from manager.server.config import Bootstrap, ManagerConfig, timing_for
+from manager.server.joining import announce, join
+from manager.server.leader import LeaderLoop
+from manager.server.levels import LevelKeeper
+from manager.server.roles import RoleManager
+from manager.state.backup import BlobData, write_copy
+from manager.state.log_keys import with_log_key
+from manager.state.replicator import Replicator
+from manager.state.store import Commit, Store, Transaction
+from manager.state.store.level import level_of
+from manager.streams.logbroker import LogBroker
+from manager.streams.node_streams import Streams
+from manager.workloads.autoscaler.readings import Readings
+from manager.workloads.autoscaler.sampler import UsageSampler
+from proto import access_pb2
+from proto.access_pb2 import Access
+from proto.attachments_pb2_grpc import add_AttachmentsServicer_to_server
+from proto.ca_pb2_grpc import add_NodeCAServicer_to_server
+from proto.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
+from proto.raft_pb2_grpc import add_RaftServicer_to_server
+from proto.streams_pb2_grpc import add_StreamsServicer_to_server
+from raft import Leadership, Member, open_member
+
+_LEAD_TIMEOUT = 30.0
+_STOP_GRACE = 0.5
+
+log = logger("manager")
+
+
+class Manager:
+    """Must be created on the event loop."""
+
+    def __init__(
+        self,
+        config: ManagerConfig,
+        credentials: Credentials,
+        clock: Clock,
+        *,
+        bootstrap: bool,
+        downloader: Downloader | None = None,
+    ) -> None:
+        self.store = Store()
+        self._config = config
+        self._credentials = credentials
+        self._raft = with_log_key(
+            config.log_keys,
+            lambda key: open_member(
+                config.folder,
+                config.addr,
+                credentials,
+                self.store,
+                bootstrap=bootstrap,
+                timing=timing_for(credentials.timeout_factor, *self.store.size()),
+                unlock_key=key,
+            ),
+        )
+        self._clock = clock
+        replicator = Replicator(self.store, self._raft, clock)
+        self._replicator = replicator
+        self.traffic = TrafficTable(self.store)
+        self._readings = Readings()
+        self._dispatcher = Dispatcher(
+            self.store,
+            replicator,
+            clock,
+            new_id,
+            self._raft.members,
+            lambda: self._raft.leadership,
+            self._wake_controllers,
+            catch_up_with_grpc,
+            credentials.timeout_factor,
+            downloader,
+            self.traffic.add,
+        )
+        self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)
+        self._router_images = RouterImageMaker(self.store, replicator, clock, downloader) if downloader else None
+        self._local_control = self._new_control(clock)
+        self.control = RoutedControl(self._local_control, self._raft, credentials)
+        self.streams = Streams(self.store, self.control.invite_node, config.addr)
+        self._sampler = UsageSampler(self.store, self.streams.open, clock, self._readings)
+        self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id)
+        self._roles = RoleManager(self.store, replicator, self._raft, self._dispatcher.is_worker)
+        self._loop = LeaderLoop(
+            self.store,
+            replicator,
+            clock,
+            lambda: (
+                ReleaseSupervisor(new_id, self._routing_status),
+                *new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals, self._readings),
+            ),
+        )
+        self._levels = LevelKeeper(self.store, replicator, self._raft)
+        self._servers: list[grpc.aio.Server] = []
+        self._leading: asyncio.Task[None] | None = None
+        self._announcing: asyncio.Task[None] | None = None
+        self._loading_acme: asyncio.Task[None] | None = None
+        self._led = asyncio.Event()
+        self._watch_cluster(self._follow_settings)
+        self.store.watch(self._follow_size)
+        self._unwatch = self._raft.watch_leadership(self._follow)
+
+    def _new_control(self, clock: Clock) -> Control:
+        return Control(
+            self.store,
+            self._replicator,
+            clock,
+            read_barrier=self._raft.read_barrier,
+            members=self._raft.members,
+            logs=self._logs.logs,
+            is_suspect=self._dispatcher.is_suspect,
+            invite=self._dispatcher.invite,
+            router_images=self._router_images,
+            autoscaling=self._readings.status,
+            routing=self._routing_status,
+        )
+
+    def _routing_status(self, service_ids: Sequence[str]) -> RoutingStatus:
+        return self.traffic.status(service_ids, self._dispatcher.pending_routes(), self._clock.now())
+
+    @property
+    def is_leader(self) -> bool:
+        return self._raft.leadership.is_leader
+
+    @property
+    def join_progress(self) -> str:
+        """A message for the user: how much of the cluster's state has arrived."""
+        applied = self._raft.applied
+        return str(self._raft.snapshot_progress) or (describe_log(applied) if applied else "")
+
+    @property
+    def members(self) -> Sequence[Member]:
+        return self._raft.members()
+
+    @property
+    def unlock_key(self) -> bytes | None:
+        """The cluster's unlock key: empty without autolock, None until this manager has the cluster's state."""
+        return self.store.cluster.unlock_key if self.store.cluster is not None else None
+
+    def watch_unlock_key(self, callback: Callable[[], None]) -> Callable[[], None]:
+        """Call `callback` when the key may have changed. Return a function that ends these calls."""
+        return self._watch_cluster(callback)
+
+    def _watch_cluster(self, callback: Callable[[], None]) -> Callable[[], None]:
+        def take(commit: Commit) -> None:
+            if commit.restored or any(isinstance(event.object, Cluster) for event in commit.events):
+                callback()
+
+        return self.store.watch(take)
+
+    async def lock_log(self, key: bytes) -> None:
+        """Encrypt the Raft log, or decrypt it if `key` is empty. Raises the errors of RaftNode.rotate_key."""
+        await self._raft.rotate_key(key)
+
+    async def backup(self, passphrase: str, blobs: Sequence[BlobData] = ()) -> Iterator[bytes]:
+        """Return a backup of the store. Raises the errors of `Control.get_cluster`."""
+        await self.control.get_cluster()  # waits for a leader and for all acknowledged changes
+        return write_copy(self.store, passphrase, blobs)
+
+    async def ended(self) -> str | None:
+        """Wait until the Raft member has stopped. Return its error, or None after `stop`."""
+        failure = await self._raft.ended()
+        return failure.message if failure is not None else None
+
+    async def start(self, bootstrap: Bootstrap | None, managers: Sequence[str]) -> None:
+        """Create a cluster if `bootstrap` is set. Otherwise, join a cluster through one of `managers` (host:port).
+
+        A restarted manager does neither, because it is a member already. If the cluster has no other
+        manager, this manager leads when `start` returns.
+
+        Raises the errors of `RaftNode.join`, and Unavailable if a port is in use or no manager answers.
+        """
+        await self._serve()
+        await self._raft.start()
+        load = partial(load_after_consent, self.store)
+        self._loading_acme = asyncio.create_task(keep_running("the loading of ACME's libraries", load))
+        if bootstrap is not None:
+            await self._bootstrap(bootstrap)
+        elif not self._raft.joined:
+            await join(self._raft, managers)
+        else:
+            # The address may have changed. Announce it in the background, because there may be no leader yet.
+            report = partial(announce, self._raft, managers)
+            self._announcing = asyncio.create_task(keep_running("the report of this manager's address", report))
+            if len(self.members) == 1:
+                await self._until_leading()
+
+    async def stop(self) -> None:
+        """Stop this manager. Before a leader stops, it hands over its leadership."""
+        self._unwatch()
+        await _cancel(self._announcing)
+        await _cancel(self._loading_acme)
+        await _cancel(self._leading)
+        await self._raft.stop()
+        await self.control.close()
+        self._local_control.close()
+        self._dispatcher.close()
+        for server in self._servers:
+            await server.stop(grace=_STOP_GRACE)
+
+    # -- start
+
+    async def _serve(self) -> None:
+        config = self._config
+        clock = WallClock()
+        interceptor = AccessInterceptor(self._authorize, clock, self._only_root)
+        self._watch_cluster(interceptor.end_outdated_streams)
+        server = grpc.aio.server(
+            interceptors=[SessionAdmission(), interceptor],
+            options=with_longer_timeouts(SERVER_OPTIONS, self._credentials.timeout_factor),
+        )
+        add_RaftServicer_to_server(self._raft.servicer, server)
+        add_NodeCAServicer_to_server(NodeCAService(self.authority), server)
+        add_control_to_server(self._local_control, server)
+        add_DispatcherServicer_to_server(DispatcherServicer(self._dispatcher, self._logs), server)
+        add_StreamsServicer_to_server(self.streams, server)
+        attachments = AttachmentsServicer(self.store, self._replicator, self._dispatcher.until_connected)
+        add_AttachmentsServicer_to_server(attachments, server)
+        joining = bootstrap_server(self.authority, clock)
+        for each, port, credentials in (
+            (server, config.listen_port, self._credentials.server_credentials()),
+            (joining, config.listen_port + JOINING_OFFSET, self._credentials.bootstrap_server_credentials()),
+        ):
+            listen(each, _address(config.listen_host, port), credentials)
+            await each.start()
+            self._servers.append(each)
+
+    async def _bootstrap(self, bootstrap: Bootstrap) -> None:
+        await self._until_leading()
+
+        def create(tx: Transaction) -> None:
+            tx.create(bootstrap.cluster)
+            tx.create(bootstrap.node)
+            create_ingress_network(tx, new_id())
+
+        await self._replicator.update(create)
+
+    async def _until_leading(self) -> None:
+        try:
+            async with asyncio.timeout(_LEAD_TIMEOUT):
+                await self._led.wait()
+        except TimeoutError:
+            raise Unavailable(f"this manager did not become the leader within {_LEAD_TIMEOUT:g} s") from None
+
+    def _follow_settings(self) -> None:
+        if self.store.cluster is not None:
+            spec = self.store.cluster.spec
+            self._raft.set_snapshots(spec.snapshot_interval, spec.keep_old_snapshots)
+            self._raft.levels.required = level_of(self.store)
+
+    def _follow_size(self, commit: Commit) -> None:
+        self._raft.set_timing(timing_for(self._credentials.timeout_factor, *self.store.size()))
+
+    # -- leadership
+
+    def _follow(self, leadership: Leadership) -> None:
+        if leadership.is_leader and self._leading is None:
+            log.info("this manager leads", term=leadership.term)
+            self._leading = asyncio.create_task(keep_running("the leader's work", self._lead))
+            self._led.set()
+        elif not leadership.is_leader and self._leading is not None:
+            log.info("this manager no longer leads", leader=leadership.leader_addr)
+            self._leading.cancel()
+            self._leading = None
+
+    async def _lead(self) -> None:
+        clock = WallClock()
+        acme = AcmeIssuer(self.store, self._replicator, clock, self._local_control, self._dispatcher.pending_routes)
+        issuers: dict[str, Issuer] = {ACME: acme, INTERNAL: InternalIssuer(self.store, clock)}
+        parts = {
+            "the dispatcher": self._dispatch,
+            "the broker of logs": self._logs.run,
+            "the controllers": self._loop.run,
+            "the sampling of usage": self._sampler.run,
+            "the change of roles": self._roles.run,
+            "the raising of the feature level": self._levels.run,
+            "the issuing of certificates": lambda: IssuingLoop(self.store, self._replicator, clock, issuers).run(),
+            "the ACME client": acme.run,
+            "the making of the router's image": self._router_images.run if self._router_images else None,
+        }
+        await keep_all_running(parts)
+
+    async def _dispatch(self) -> None:
+        try:
+            await self._dispatcher.run()
+        except Exception:
+            with suppress(PyswarmError):  # another manager may be able to serve the nodes
+                await self._raft.transfer_leadership()
+            raise
+
+    def _wake_controllers(self) -> None:
+        self._loop.wake()
+
+    def _only_root(self) -> bytes:
+        return only_root(self.store.cluster, self._credentials.bundle.certificate)
+
+    def _authorize(self, identity: NodeIdentity, access: Access.ValueType) -> None:
+        authorize(self.store, identity, access)
+        if access == access_pb2.MANAGERS and self._raft.levels.is_outdated(identity.node_id):
+            raise FailedPrecondition(
+                f"manager {identity.node_id} runs a version of pyswarm that is too old for this cluster: update "
+                "pyswarm on that node"
+            )
+
+
+def _address(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+async def _cancel(task: "asyncio.Task[None] | None") -> None:
+    if task is not None:
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task

@@ -1,0 +1,219 @@
+"""Combines concurrent transactions on the store into one log entry."""
+
+import asyncio
+import secrets
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
+from typing import Any, TypeVar
+
+from core.clock import Clock
+from core.codec import dump
+from core.errors import NotLeader, ResourceExhausted, UnknownOutcome
+from core.model import StoreObject, Task
+from manager.state.store import Change, Event, Store, Transaction, encode_entry
+from manager.state.store.level import TooNew, at_level, check_level, level_of
+from manager.state.version_skew import too_new_error
+from raft import Consensus
+
+T = TypeVar("T")
+
+_FULL = 256 << 10
+"""An entry of this size (bytes) gets no more requests."""
+_MAX_SHARED = 512 << 10
+"""The maximum size (bytes) of an entry with several requests. Requests beyond it wait for the next entry."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    decide: Callable[[Transaction], Any]
+    done: "asyncio.Future[Any]"
+    last: bool
+    """Whether the request must run after all other requests of its entry."""
+    alone: bool = False
+    """Whether a shared entry was too large, so that the request needs its own entry."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Round:
+    decided: Sequence[tuple[_Request, Any]]
+    changes: Sequence[Change]
+
+
+class Replicator:
+    """Proposes one entry at a time. Requests that arrive meanwhile share the next entry.
+
+    Each request sees the writes of the requests before it.
+    """
+
+    def __init__(self, store: Store, consensus: Consensus, clock: Clock) -> None:
+        self._store = store
+        self._consensus = consensus
+        self._clock = clock
+        self._waiting: list[_Request] = []
+        self._writing: asyncio.Task[None] | None = None
+        self._unsettled = False
+        """Whether the outcome of an earlier entry is unknown, so that the store may be outdated."""
+
+    async def update(self, decide: Callable[[Transaction], T], *, last: bool = False) -> T:
+        """Run `decide` in a transaction. Return its result after the writes are applied.
+
+        `decide` can run several times, so it must have no effect outside the transaction. If it raises, its writes are
+        undone. To get the new version numbers of objects, read the objects from the store afterwards. Raises the errors
+        of `Consensus.propose`.
+
+        If `last` is true, `decide` runs once, after all other requests of its entry. The writes are also made if the
+        caller is cancelled.
+        """
+        request = _Request(decide, asyncio.get_running_loop().create_future(), last)
+        self._waiting.append(request)
+        if self._writing is None:
+            self._writing = asyncio.create_task(self._write())
+        result: T = await request.done
+        return result
+
+    async def _write(self) -> None:
+        try:
+            while self._waiting:
+                await self._round()
+        finally:
+            self._writing = None
+            # Requests remain only if this task was cancelled at the end of the event loop.
+            for request in self._waiting:
+                request.done.cancel()
+
+    async def _round(self) -> None:
+        try:
+            self._check_leadership()
+            await self._settle()
+        except Exception as error:
+            waiting, self._waiting = self._waiting, []
+            _fail(waiting, error)
+            return
+        round_ = self._decide()
+        requests = [request for request, _ in round_.decided]
+        try:
+            if round_.changes:
+                await self._propose(round_.changes)
+        except ResourceExhausted as error:
+            again = [replace(request, alone=True) for request in requests if not request.last and len(requests) > 1]
+            self._waiting = [*again, *self._waiting]
+            _fail((request for request in requests if request.last or len(requests) == 1), error)
+        except Exception as error:
+            _fail(requests, error)
+        except BaseException:
+            _cancel(requests)
+            raise
+        else:
+            for request, result in round_.decided:
+                if not request.done.done():
+                    request.done.set_result(result)
+
+    def _check_leadership(self) -> None:
+        """Raise NotLeader on a follower, because its state may be outdated."""
+        leadership = self._consensus.leadership
+        if not leadership.is_leader:
+            raise NotLeader(leadership.leader_addr)
+
+    async def _settle(self) -> None:
+        """After an unknown outcome, commit an empty entry. Then the earlier entry is either applied or discarded."""
+        if self._unsettled:
+            await self._propose(())
+            self._unsettled = False
+
+    async def _propose(self, changes: Sequence[Change]) -> None:
+        now = self._clock.now()
+        request_id = secrets.token_bytes(16)
+        self._store.expect(request_id, changes, now)
+        try:
+            await self._consensus.propose(encode_entry(changes, now, self._store.spec), request_id)
+        except UnknownOutcome:
+            self._unsettled = True
+            raise
+        finally:
+            self._store.forget(request_id)
+
+    def _next(self) -> tuple[list[_Request], list[_Request]]:
+        for position, request in enumerate(self._waiting):
+            if request.alone:
+                return [request], [*self._waiting[:position], *self._waiting[position + 1 :]]
+        return sorted(self._waiting, key=lambda request: request.last), []
+
+    def _decide(self) -> _Round:
+        """Run the waiting requests, and collect their changes. The store does not change yet."""
+        requests, self._waiting = self._next()
+        transaction = self._store.transaction()
+        decided: list[tuple[_Request, Any]] = []
+        load = _Load()
+        try:
+            for request in requests:
+                mark = transaction.mark
+                if load.total > (_MAX_SHARED if request.last else _FULL):
+                    self._waiting.append(request)
+                    continue
+                try:
+                    result = request.decide(transaction)
+                    check_level(transaction.events_since(mark), level_of(transaction))
+                except TooNew as error:
+                    transaction.rollback(mark)
+                    _fail((request,), too_new_error(error, self._consensus.members(), self._store))
+                    continue
+                except Exception as error:
+                    transaction.rollback(mark)
+                    _fail((request,), error)
+                    continue
+                if len(requests) == 1 or load.take(transaction.events_since(mark), force=request.last):
+                    decided.append((request, result))
+                else:
+                    transaction.rollback(mark)
+                    self._waiting.append(request)
+            return _Round(decided, at_level(transaction.changes(), level_of(transaction)))
+        finally:
+            transaction.rollback()
+
+
+class _Load:
+    """The approximate size of an entry in bytes."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self._sizes: dict[str, int] = {}
+
+    def take(self, events: Iterable[Event], force: bool) -> bool:
+        """Add the objects' size. If a shared entry would get too large, return False, unless `force` is true."""
+        sizes = {
+            object_id: _size(item) for object_id, item in {event.object.id: event.object for event in events}.items()
+        }
+        growth = sum(size - self._sizes.get(object_id, 0) for object_id, size in sizes.items())
+        if self.total and growth and self.total + growth > _MAX_SHARED and not force:
+            return False
+        self.total += growth
+        self._sizes |= sizes
+        return True
+
+
+def _size(item: StoreObject) -> int:
+    """Return the object's approximate size in an entry. Tasks are not encoded, to save time."""
+    if isinstance(item, Task):
+        ports = (*item.ports, *item.status.ports)
+        texts = [item.status.message, item.status.err, *(port.name for port in ports)]
+        for address in item.addresses:
+            texts += (address.network_id, address.address)
+        for resource in item.generic:
+            texts += (resource.kind, resource.id)
+        if item.log_driver is not None:
+            texts += chain.from_iterable(item.log_driver.options.items())
+        return 256 + sum(len(text.encode()) for text in texts) + 32 * len(ports) + 8 * len(texts)
+    # An entry with a service and its tasks can contain the task spec twice.
+    return 2 * len(dump(item))
+
+
+def _fail(requests: Iterable[_Request], error: Exception) -> None:
+    for request in requests:
+        if not request.done.done():
+            request.done.set_exception(error)
+
+
+def _cancel(requests: Iterable[_Request]) -> None:
+    for request in requests:
+        request.done.cancel()

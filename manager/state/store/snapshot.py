@@ -1,0 +1,92 @@
+"""Encodes the whole store as chunks of length-delimited records, and decodes them."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from core.codec import SpecKey, contents, decode, pack_specs, parse, unpack_specs
+from core.errors import InvalidArgument
+from core.levels import FIRST, LEVEL
+from core.model import StoreObject, TaskSpec
+from manager.state.store.entry import read_task
+from manager.state.store.kinds import KINDS
+from manager.state.store.tables import Tables
+from manager.state.store.transaction import Transaction
+from proto import store_pb2
+
+_CHUNK = 256 << 10
+_LENGTH = 4
+
+
+class Frozen:
+    """A copy of the store's tables. The objects themselves are shared, because they are immutable."""
+
+    def __init__(self, tables: Tables) -> None:
+        self._specs = tables.specs()
+        self._objects: dict[str, list[Any]] = {field: tables.all(kind) for field, kind in KINDS.items()}
+
+    def chunks(self) -> Iterator[bytes]:
+        """Yield the encoded objects. Any thread may call this."""
+        buffer = bytearray()
+        for record in self._records():
+            data = record.SerializeToString()
+            buffer += len(data).to_bytes(_LENGTH, "big") + data
+            if len(buffer) >= _CHUNK:
+                yield bytes(buffer)
+                buffer.clear()
+        yield bytes(buffer)
+
+    def transaction(self) -> Transaction:
+        """Start a transaction on new tables with the same objects. Any thread may call this."""
+        tables = Tables()
+        for items in self._objects.values():
+            for item in items:
+                tables.put(item)
+        return Transaction(tables)
+
+    def _records(self) -> Iterator[store_pb2.StoreSnapshotRecord]:
+        for cluster in self._objects["cluster"]:
+            if cluster.level > FIRST:
+                yield store_pb2.StoreSnapshotRecord(level=cluster.level)
+        for spec in pack_specs(self._specs):
+            yield store_pb2.StoreSnapshotRecord(spec=spec)
+        for field, items in self._objects.items():
+            for item in items:
+                record: dict[str, Any] = {field: contents(item)}
+                yield store_pb2.StoreSnapshotRecord(**record)
+
+
+def thaw(chunks: Iterator[bytes]) -> Tables:
+    """Decode the chunks of `Frozen.chunks`. Raises InvalidArgument for malformed data."""
+    tables = Tables()
+    specs: dict[SpecKey, TaskSpec] = {}
+    for data in _split(chunks):
+        record: store_pb2.StoreSnapshotRecord = parse(store_pb2.StoreSnapshotRecord, data)
+        field = record.WhichOneof("record")
+        if field == "spec":
+            specs |= unpack_specs([record.spec])
+        elif field == "level" and record.level <= LEVEL:
+            continue
+        elif field in (None, "level"):
+            raise InvalidArgument("unknown kind of record: a newer version of pyswarm wrote it")
+        else:
+            item: StoreObject = (
+                read_task(record.task, specs) if field == "task" else decode(KINDS[field], getattr(record, field))
+            )
+            tables.put(item)
+    return tables
+
+
+def _split(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    buffer = bytearray()
+    for chunk in chunks:
+        buffer += chunk
+        position = 0
+        while len(buffer) >= position + _LENGTH:
+            end = position + _LENGTH + int.from_bytes(buffer[position : position + _LENGTH], "big")
+            if len(buffer) < end:
+                break
+            yield bytes(buffer[position + _LENGTH : end])
+            position = end
+        del buffer[:position]
+    if buffer:
+        raise InvalidArgument("the snapshot ends in the middle of a record")

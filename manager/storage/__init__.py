@@ -1,0 +1,1 @@
+"""Data on the nodes: named volumes, and the paths that services mount."""

@@ -1,0 +1,289 @@
+"""The controller of volumes. It follows the nodes' reports, and keeps the tasks' claims and the volumes consistent."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from core.ids import IdSource
+from core.model import (
+    Cluster,
+    LocalState,
+    Node,
+    Service,
+    Task,
+    TaskState,
+    Volume,
+    VolumeClaim,
+    VolumeJobKind,
+)
+from core.settings.volumes import SINCE
+from manager.orchestrator.restart import move_if_needed
+from manager.queries.bindings import (
+    Binding,
+    bindings_of,
+    can_bind,
+    claimants,
+    leaves_with_drain,
+    must_be_replaced,
+    size_of,
+    tasks_using,
+    users_of,
+)
+from manager.queries.mounts import mounted_by
+from manager.queries.nodes import hostname_of, node_changed
+from manager.queries.sidecars import main_task_of
+from manager.queries.tasks import is_live, neighbours, spec_changed, successor, want
+from manager.state.store import Event, EventKind, Transaction, View
+from manager.state.store.level import level_of
+from manager.state.worklist import Timers, Worklist
+from manager.storage.volumes import backup_checks, homes, runs, transfers
+from manager.storage.volumes.orders import volumes_of_node
+from manager.storage.volumes.placement import claim_on, store_found, with_owner
+
+MAX_CHECKS = 200
+"""The maximum number of services, tasks and volumes that one step checks."""
+
+
+class VolumeKeeper:
+    """Implements `manager.state.controller_runner.Controller`.
+
+    It runs before the orchestrators, so that they see the volumes' present labels and the tasks' present claims.
+    """
+
+    def __init__(self, ids: IdSource) -> None:
+        self._ids = ids
+        self._services: Worklist[str] = Worklist()
+        self._tasks: Worklist[str] = Worklist()
+        """Tasks whose claims may be outdated."""
+        self._volumes: Worklist[str] = Worklist()
+        self._timers: Timers[str] = Timers()
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        self._check_all(tx)
+        return now
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        if level_of(tx) < SINCE:
+            return None
+        for event in events:
+            if not isinstance(event.object, Task) or event.object.spec.container.mounts:
+                self._observe(tx, event, now)
+        self._volumes.extend(self._timers.take_due(now))
+        for _ in range(MAX_CHECKS):
+            mark = tx.mark
+            if self._services:
+                self._check_service(tx, self._services.pop())
+            elif self._tasks:
+                self._check_task(tx, self._tasks.pop(), now)
+            elif self._volumes:
+                self._check_volume(tx, self._volumes.pop(), now)
+            else:
+                return self._timers.next
+            for event in tx.events_since(mark):  # a controller does not receive its own writes
+                self._observe(tx, event, now)
+        return now
+
+    def _check_all(self, view: View) -> None:
+        self._services.extend(service.id for service in view.services() if can_bind(view, service))
+        self._volumes.extend(volume.id for volume in view.all(Volume))
+
+    def _observe(self, tx: Transaction, event: Event, now: int) -> None:
+        item, old = event.object, event.old
+        if isinstance(item, Task):
+            self._task_changed(tx, item, old if isinstance(old, Task) else None, now)
+        elif isinstance(item, Volume):
+            self._volumes.add(item.id)
+            if event.kind is not EventKind.UPDATE or not isinstance(old, Volume) or _binds_otherwise(old, item):
+                self._tasks.extend(task.id for task, _ in tasks_using(tx, item.spec.name) if is_live(task))
+                self._tasks.extend(task.id for task in claimants(tx, item) if is_live(task))
+        elif isinstance(item, Service):
+            if spec_changed(event) and can_bind(tx, item):
+                self._services.add(item.id)
+        elif isinstance(item, Node):
+            if node_changed(event) or (isinstance(old, Node) and old.volumes is not item.volumes):
+                self._volumes.extend(volume.id for volume in volumes_of_node(tx, item.id))
+        elif isinstance(item, Cluster) and isinstance(old, Cluster) and _defaults(old) != _defaults(item):
+            self._check_all(tx)
+
+    def _task_changed(self, tx: Transaction, task: Task, old: Task | None, now: int) -> None:
+        for claim in task.volumes:
+            self._volumes.add(claim.volume_id)
+            # Record this at once, because an ended task may be deleted before its volume is checked.
+            _note_data(tx, task, claim)
+        service = tx.service(task.service_id)
+        if service is not None and task.status.state is TaskState.ASSIGNED:
+            self._volumes.extend(transfers.protect_writes_of(tx, service, task, now))
+        if old is None or service is None or not can_bind(tx, service):
+            return
+        if task.desired_state is TaskState.REMOVE is not old.desired_state and size_of(tx, service) == 1:
+            self._services.add(service.id)  # the last replica keeps the volume of its node
+        elif not task.volumes and homes.may_have_written(task) and not homes.may_have_written(old):
+            self._tasks.add(task.id)
+
+    def _check_service(self, tx: Transaction, service_id: str) -> None:
+        """Copy the labels of the service's mounts to the volumes, and check the claims of its tasks."""
+        service = tx.service(service_id)
+        if service is None:
+            return
+        has_slots = any(mounted.is_per_slot for mounted in mounted_by(service, 1))
+        for slot in range(1, size_of(tx, service) + 1) if has_slots else (1,):
+            for mounted in mounted_by(service, slot):
+                volume = tx.named(Volume, mounted.name)
+                labels = homes.mount_labels(tx, mounted.name) if volume is not None else None
+                if volume is not None and labels is not None and labels != volume.mount_labels:
+                    tx.update(replace(volume, mount_labels=labels))
+        self._tasks.extend(task.id for task in tx.tasks_of_service(service_id) if is_live(task))
+
+    def _check_task(self, tx: Transaction, task_id: str, now: int) -> None:
+        """Give an assigned task the claims that it would get now. Replace it if it must run on another node."""
+        task = tx.task(task_id)
+        service = tx.service(task.service_id) if task is not None else None
+        if task is None or service is None or not is_live(task) or task.status.state < TaskState.ASSIGNED:
+            return
+        if not all(_is_current(tx, task, claim) for claim in task.volumes):
+            self._replace(tx, task, now)
+            return
+        if homes.may_have_written(task):
+            for binding in bindings_of(tx, service, task.slot, task.spec):
+                store_found(tx, service, task.slot, binding, self._ids, now)
+        claims = []
+        for binding in bindings_of(tx, service, task.slot, task.spec):
+            volume = binding.volume and _with_task(tx, binding.volume, binding, task, now)
+            if volume is None:
+                continue
+            if volume.node_id == task.node_id:
+                claims.append(claim_on(volume, binding))
+            elif binding.policy.waits and (binding.mounted.is_read_only or not homes.may_have_written(task)):
+                self._replace(tx, task, now)
+                return
+        if tuple(claims) != task.volumes:
+            task = tx.change(task, volumes=tuple(claims))
+        move_if_needed(tx, task, self._ids, now)
+
+    def _check_volume(self, tx: Transaction, volume_id: str, now: int) -> None:
+        self._timers.clear(volume_id)
+        volume = tx.get(Volume, volume_id)
+        if volume is None:
+            return
+        for task in claimants(tx, volume):
+            for claim in task.volumes:
+                _note_data(tx, task, claim)
+        volume = tx.get(Volume, volume_id) or volume
+        changed = _after_reports(tx, volume)
+        kept_until = transfers.placeholder_expiry(tx, volume)
+        if changed is None or (kept_until is not None and kept_until <= now):
+            tx.delete(Volume, volume.id)
+            return
+        changed, backup_time = runs.with_backups(tx, changed, self._ids, now)
+        changed, check_time = backup_checks.with_check(tx, changed, self._ids, now)
+        changed, standby_time = runs.with_standby(tx, changed, self._ids, now)
+        if changed.backup.run_id:
+            # A job that is repeated after a restart of its node asks for the stop again.
+            must_stop = runs.backup_status(tx, changed).is_ready
+            if must_stop and not changed.backup.has_stopped:
+                self._replace_all(tx, volume, now)
+            changed = replace(changed, backup=replace(changed.backup, has_stopped=must_stop))
+        if changed != volume:
+            tx.update(changed)
+            return  # the event of this write brings the volume back
+        due = (backup_time, check_time, standby_time, kept_until, self._check_transfer(tx, volume, now))
+        if times := [time for time in due if time]:
+            self._timers.set(volume.id, min(times))
+
+    def _check_transfer(self, tx: Transaction, volume: Volume, now: int) -> int | None:
+        """Continue the volume's transfer, or start the move for a drain. Return when (ns) to check again."""
+        if volume.transfer is not None and volume.transfer.is_active:
+            if transfers.stops_tasks(volume):
+                self._replace_all(tx, volume, now)
+            transfers.advance(tx, volume.transfer, now)
+            return None
+        self._tasks.extend(task.id for task in claimants(tx, volume) if is_live(task) and must_be_replaced(tx, task))
+        if leaves_with_drain(tx, volume):
+            return transfers.follow_drain(tx, volume, self._ids(), now)
+        return None
+
+    def _replace_all(self, tx: Transaction, volume: Volume, now: int) -> None:
+        for task in filter(is_live, claimants(tx, volume)):
+            self._replace(tx, task, now)
+
+    def _replace(self, tx: Transaction, task: Task, now: int) -> None:
+        """Replace the task whatever its restart policy says, because the task has not ended by itself.
+
+        For a sidecar, replace its group.
+        """
+        task = main_task_of(tx, task)
+        want(tx, task, TaskState.SHUTDOWN)
+        service = tx.service(task.service_id)
+        if service is not None and task.main is None and is_live(task) and not any(map(is_live, neighbours(tx, task))):
+            tx.create(successor(service, task, self._ids, now))
+
+
+def _defaults(cluster: Cluster) -> tuple[int, str]:
+    return cluster.level, cluster.spec.volume_placement
+
+
+def _binds_otherwise(old: Volume, new: Volume) -> bool:
+    return (old.node_id, old.generation, old.labels) != (new.node_id, new.generation, new.labels)
+
+
+def _is_current(view: View, task: Task, claim: VolumeClaim) -> bool:
+    volume = view.get(Volume, claim.volume_id)
+    return volume is not None and (volume.node_id, volume.generation) == (task.node_id, claim.generation)
+
+
+def _note_data(tx: Transaction, task: Task, claim: VolumeClaim) -> None:
+    volume = tx.get(Volume, claim.volume_id)
+    if volume is not None and not volume.has_data and _is_current(tx, task, claim) and homes.may_have_written(task):
+        tx.update(replace(volume, has_data=True))
+
+
+def _with_task(tx: Transaction, volume: Volume, binding: Binding, task: Task, now: int) -> Volume:
+    """Store and return the volume with the task as its owner, if the task is one.
+
+    If the volume's only service has started elsewhere while it was not bound, that node has the newest data.
+    """
+    if not binding.is_owner or volume.removed:
+        return volume
+    changed = volume
+    if volume.node_id != task.node_id:
+        is_only_user = [service.id for service in users_of(tx, volume.spec.name)] == [task.service_id]
+        is_free = not transfers.is_busy(volume) and not any(map(is_live, claimants(tx, volume)))
+        if not (is_only_user and is_free and homes.may_have_written(task)):
+            return volume
+        left = homes.left_behind(volume, "was not used while the volume was not bound", now)
+        changed = homes.with_other_data(volume, tx.node(task.node_id), now, has_data=True)
+        changed = replace(changed, left=left if volume.has_data and volume.node_id else volume.left)
+    if binding.mounted.is_per_slot or not binding.is_shared:
+        changed = with_owner(tx, changed, task)
+    if changed != volume:
+        tx.update(changed)
+    return changed
+
+
+def _after_reports(view: View, volume: Volume) -> Volume | None:
+    """Return the volume with the results that its nodes have reported; None if it must be deleted."""
+    volume = _after_removals(view, volume)
+    if volume.removed:
+        return volume if volume.removals else None
+    local = homes.report_of(view, volume)
+    if local is not None and local.state is LocalState.REMOVED and not transfers.is_busy(volume):
+        return None
+    if local is not None and local.state is LocalState.PRESENT and not local.error:
+        volume = replace(volume, is_installed=True)
+    home = view.node(volume.node_id)
+    if home is not None:
+        return replace(volume, hostname=hostname_of(home))
+    rejoined = homes.rejoined_home(view, volume)
+    if rejoined is None or not volume.node_id or transfers.is_busy(volume):
+        return volume
+    generation, node = rejoined
+    return replace(volume, node_id=node.id, generation=generation, is_installed=True, origin="")
+
+
+def _after_removals(view: View, volume: Volume) -> Volume:
+    for removal in volume.removals:
+        status = transfers.status_of(view, removal.node_id, removal.id, volume, VolumeJobKind.REMOVE)
+        if status.error:
+            return replace(volume, removals=(), removed=False, removal_error=status.error)
+        if status.is_done or view.node(removal.node_id) is None:
+            volume = replace(volume, removals=tuple(other for other in volume.removals if other is not removal))
+    return volume

@@ -1,0 +1,137 @@
+"""Computes what each node must know and do about volumes."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from core.model import (
+    BackupTarget,
+    Node,
+    Volume,
+    VolumeHome,
+    VolumeImage,
+    VolumeJob,
+    VolumeJobKind,
+    VolumeOrders,
+    VolumeTransfer,
+)
+from core.model.volumes import INCOMING, LATEST, STANDBY
+from core.settings.volumes import own_labels, settings_of
+from manager.queries.bindings import users_of
+from manager.queries.paths import orders_of
+from manager.state.store import View
+from manager.storage.volumes.transfers import backed_up_volume, job_id, sender_kind, status_of
+
+_Job = tuple[str, VolumeJob]
+"""A node's id, and its job."""
+
+
+def orders_for(view: View, node_id: str) -> VolumeOrders:
+    volumes = volumes_of_node(view, node_id)
+    return VolumeOrders(
+        homes=tuple(home for volume in volumes if (home := _home(volume, node_id)) is not None),
+        jobs=tuple(job for volume in volumes for place, job in _jobs(view, volume) if place == node_id),
+        paths=orders_of(view, node_id),
+    )
+
+
+def volumes_of_node(view: View, node_id: str) -> list[Volume]:
+    """Return the volumes in which the node has a part, and those of which it has an earlier generation."""
+    node = view.node(node_id)
+    reported = node.volumes.volumes if node is not None and node.volumes is not None else ()
+    marked = (view.get(Volume, local.volume_id) for local in reported if local.volume_id)
+    found = {volume.id: volume for volume in (*view.find(Volume, "node", node_id), *marked) if volume is not None}
+    return list(found.values())
+
+
+def _home(volume: Volume, node_id: str) -> VolumeHome | None:
+    if volume.removed:
+        return None
+    home = VolumeHome(volume.id, volume.spec.name, volume.generation)
+    if volume.node_id == node_id:
+        settings = settings_of(volume.labels)
+        return replace(
+            home,
+            is_home=True,
+            has_data=volume.has_data,
+            is_installed=volume.is_installed,
+            origin=volume.origin,
+            labels=volume.mount_labels,
+            keeps_mirror=settings.backup is not None or settings.standby is not None,
+        )
+    if volume.moved_from != node_id:
+        return home
+    # The source's data may expire only after the new home has put its copy into place.
+    return replace(home, was_moved=True) if volume.is_installed else None
+
+
+def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
+    for removal in volume.removals:
+        yield removal.node_id, replace(_job(removal.id, volume, VolumeJobKind.REMOVE), copy_id=removal.copy_id)
+    if (check := volume.backup_check).run_id:
+        job = replace(_job(check.run_id, volume, VolumeJobKind.CHECK_BACKUP), data_at=check.data_at)
+        yield check.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
+    transfer = volume.transfer
+    if transfer is not None and transfer.is_active:
+        if transfer.is_move:
+            yield from _copy_jobs(view, volume, transfer.id, transfer.to_node, sender_kind(transfer))
+        else:
+            yield transfer.to_node, _restore_job(view, volume, transfer)
+        return
+    if volume.standby.run_id:
+        yield from _copy_jobs(view, volume, volume.standby.run_id, volume.standby.place, VolumeJobKind.SEND_STANDBY)
+    if volume.backup.run_id:
+        job = replace(_job(volume.backup.run_id, volume, VolumeJobKind.BACKUP), tag=volume.data_tag)
+        yield volume.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
+
+
+def _job(run_id: str, volume: Volume, kind: VolumeJobKind) -> VolumeJob:
+    labels = own_labels(volume.labels)
+    return VolumeJob(job_id(run_id, volume, kind), kind, volume.id, volume.spec.name, volume.generation, labels=labels)
+
+
+def _copy_jobs(view: View, volume: Volume, run_id: str, to_node: str, kind: VolumeJobKind) -> Iterator[_Job]:
+    """Yield the receiver's job, and the sender's job once the receiver is ready."""
+    source, target = view.node(volume.node_id), view.node(to_node)
+    if source is None or target is None:
+        return
+    is_standby = kind is VolumeJobKind.SEND_STANDBY
+
+    def job_with(peer: Node, own_kind: VolumeJobKind) -> VolumeJob:
+        return replace(
+            _job(run_id, volume, own_kind),
+            copy_id=STANDBY if is_standby else INCOMING,
+            peer_id=peer.id,
+            peer_addr=peer.status.addr,
+            ticket=f"{run_id}-{volume.id}",
+        )
+
+    images = () if is_standby else _images(view, volume)
+    yield target.id, replace(job_with(source, VolumeJobKind.RECEIVE), images=images)
+    if status_of(view, target.id, run_id, volume, VolumeJobKind.RECEIVE).is_ready:
+        yield source.id, job_with(target, kind)
+
+
+def _restore_job(view: View, volume: Volume, transfer: VolumeTransfer) -> VolumeJob:
+    source = backed_up_volume(view, transfer) if transfer.snapshot == LATEST else None
+    job = replace(
+        _job(transfer.id, volume, VolumeJobKind.RESTORE),
+        copy_id=INCOMING,
+        images=_images(view, volume),
+        snapshot=transfer.snapshot,
+        of_volume=transfer.of_volume,
+        data_at=source.snapshots[-1].at if source is not None else 0,
+    )
+    return _with_repository(view, job, transfer.target, transfer.of_volume)
+
+
+def _images(view: View, volume: Volume) -> tuple[VolumeImage, ...]:
+    containers = (service.spec.task.container for service in users_of(view, volume.spec.name))
+    return tuple(dict.fromkeys(VolumeImage(container.image, container.registry_auth) for container in containers))
+
+
+def _with_repository(view: View, job: VolumeJob, target_name: str, name: str) -> VolumeJob:
+    target = view.named(BackupTarget, target_name)
+    secret = view.secret_by_name(target.spec.secret) if target is not None else None
+    if target is None or secret is None:
+        return job
+    return replace(job, repository=f"{target.spec.url.rstrip('/')}/{name}", credentials=secret.spec.data)

@@ -1,0 +1,335 @@
+"""Describes what needs attention about volumes, and what a change means for them. Each text has its remedy."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import NamedTuple
+
+from core.docker.project_files import CONTENT_LABEL
+from core.model import (
+    CopyKind,
+    Node,
+    Objection,
+    Service,
+    ServiceSpec,
+    Task,
+    TaskState,
+    TransferStep,
+    Volume,
+    VolumeRuns,
+)
+from core.settings.volumes import SHARING, SINCE, Policy, own_labels, settings_of
+from core.units import format_size
+from manager.queries.bindings import (
+    bindings_of,
+    can_bind,
+    exclusive_volumes,
+    has_slot_volumes,
+    leaves_with_drain,
+    moves_on_drain,
+    policy_of,
+    present,
+    size_of,
+    starts_first,
+    users_of,
+)
+from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
+from manager.queries.nodes import hostname_of
+from manager.queries.tasks import is_live
+from manager.state.store import View
+from manager.state.store.level import level_of
+from manager.storage.volumes import advice, homes, transfers
+from manager.storage.volumes.placement import WAITS
+from manager.storage.volumes.runs import Plan, is_overdue, why_no_target
+from manager.storage.volumes.transfers import CANCELLED, FAILURE_SHOWN
+
+_MOST = 20
+"""The maximum number of texts about one service."""
+
+
+class Problem(NamedTuple):
+    """A problem that a task has with a volume."""
+
+    text: str
+    waiting: str = ""
+    """The task's name, if `text` is the reason why it waits for its data."""
+    volume: Volume | None = None
+    """Set if the problem is the volume's own, and the same for all its tasks."""
+
+    def __str__(self) -> str:
+        return f"{self.waiting} {WAITS}{self.text}" if self.waiting else self.text
+
+
+def of_volume(view: View, volume: Volume, now: int) -> list[str]:
+    found = []
+    if volume.node_id and volume.has_data and not volume.removed and policy_of(view, volume.labels) is not Policy.ANY:
+        obstacle = advice.obstacle_of(view, volume)
+        is_needed = bool(users_of(view, volume.spec.name))
+        if obstacle in (advice.REMOVED, advice.LOST) or (is_needed and obstacle in (advice.DOWN, advice.DRAINED)):
+            found.append(advice.on_obstacle(view, volume, obstacle))
+    return [*found, *_of_data(view, volume, now)]
+
+
+def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
+    """Yield the problems that do not depend on the state of the home."""
+    name, settings, transfer = volume.spec.name, settings_of(volume.labels), volume.transfer
+    if volume.left is not None:
+        yield _on_left(view, volume)
+    if (local := homes.report_of(view, volume)) is not None and local.error:
+        yield f"{volume.hostname} cannot prepare volume {name}: {local.error}"
+    if transfer is not None and transfer.step is TransferStep.FAILED:
+        if leaves_with_drain(view, volume):
+            yield f"volume {name} cannot leave the drained node {volume.hostname}, and tries again: {transfer.error}"
+        elif transfer.error != CANCELLED and not transfer.attempt and now < transfer.step_at + FAILURE_SHOWN:
+            yield (
+                f"the {'move' if transfer.is_move else 'restore'} of volume {name} has failed: {transfer.error}. "
+                f"To end this warning, run `pyswarm volume move {name} --cancel`"
+            )
+    if settings.backup is not None:
+        yield from _of_runs(f"the backup of volume {name}", volume.backup, settings.backup, now)
+        if volume.backup_check.failures:
+            yield (
+                f"the backup of volume {name} does not count: it {advice.where_backup_lies(view, volume)}. Use a "
+                "target that other nodes can read, such as S3, SFTP or a network filesystem that they mount"
+            )
+    if settings.standby is not None:
+        yield from _of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
+    if volume.removal_error:
+        yield f"data of volume {name} could not be deleted: {volume.removal_error}"
+
+
+def _on_left(view: View, volume: Volume) -> str:
+    name, left = volume.spec.name, volume.left
+    assert left is not None
+    keep = f"To keep the present data, run `pyswarm volume adopt {name} --node {volume.hostname}`"
+    if left.reason == homes.OTHER_COPY:
+        return (
+            f"volume {name} is on {volume.hostname}, but {left.hostname} {left.reason}. To use that one, run "
+            f"`pyswarm volume adopt {name} --node {left.hostname}`. {keep}"
+        )
+    start = f"volume {name} started on {volume.hostname} without its data of {advice.time_of(left.at)}"
+    if left.reason == advice.LOST:
+        return f"{start}, because it was missing on {left.hostname}. Restore a backup if you have one. {keep}"
+    command = f"pyswarm volume adopt {name} --node {left.hostname}"
+    if left.node_id == volume.node_id:
+        copies = [copy for node, copy in advice.copies_of(view, name) if node.id == left.node_id]
+        aside = min((copy for copy in copies if copy.kind is CopyKind.SET_ASIDE), key=lambda c: c.at, default=None)
+        command += f" --copy {aside.id if aside is not None else 'ID'}"
+    why = left.reason.replace("is ", "was ", 1) if left.reason.startswith("is ") else left.reason
+    ways = f"To return to it, run `{command}` when {left.hostname} is ready"
+    if advice.standby_copies(view, name):
+        ways += f", or promote its standby copy with `pyswarm volume restore {name} --from standby`"
+    elif any(snapshot.tag != volume.data_tag for snapshot in volume.snapshots):
+        ways += f", or restore one of `pyswarm volume backups {name}`"
+    return f"{start}. The data is on {left.hostname}, which {why}. {ways}. {keep}"
+
+
+def _of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[str]:
+    newest = f"the last good one is of {advice.time_of(runs.data_at)}" if runs.data_at else "its present data has none"
+    if runs.error:
+        yield f"{subject} has failed ({newest}): {runs.error}"
+    elif is_overdue(runs, plan, now):
+        yield f"{subject} is overdue: {newest}"
+
+
+def of_service(view: View, service: Service, now: int) -> list[str]:
+    return list(map(str, of_tasks(view, service, filter(is_live, view.tasks_of_service(service.id)), now)))
+
+
+def of_tasks(view: View, service: Service, live: Iterable[Task], now: int) -> list[Problem]:
+    if not has_named_volumes(service.spec.task) or level_of(view) < SINCE:
+        return []
+    found: dict[str, Problem] = {}
+    for task in sorted(live, key=lambda task: (task.slot, task.id)):
+        found.update({str(problem): problem for problem in _of_task(view, task, now)})
+        if len(found) >= _MOST:
+            break
+    return list(found.values())
+
+
+def of_task(view: View, task: Task, now: int) -> Iterator[str]:
+    return map(str, _of_task(view, task, now))
+
+
+def _of_task(view: View, task: Task, now: int) -> Iterator[Problem]:
+    service = view.service(task.service_id)
+    if service is None:
+        return
+    label, node = f"{task.service_name}.{task.place}", view.node(task.node_id)
+    is_assigned = task.status.state >= TaskState.ASSIGNED
+    if not is_assigned and task.status.err.startswith(WAITS):
+        yield Problem(task.status.err.removeprefix(WAITS), label)
+    claimed = {claim.name for claim in task.volumes}
+    for mounted in mounted_by(service, task.slot or 1, task.spec):
+        volume = view.named(Volume, mounted.name)
+        if node is not None and is_assigned and _has_other_options(node, mounted):
+            yield Problem(_on_options(mounted, [node]))
+        if volume is None or not task.slot or policy_of(view, volume.labels) is Policy.ANY:
+            continue
+        if mounted.name in claimed:
+            if (obstacle := advice.obstacle_of(view, volume)) in (advice.DOWN, advice.LOST):
+                yield Problem(advice.on_obstacle(view, volume, obstacle), label)
+            elif node is not None and _must_set_aside(node, volume):
+                yield from (Problem(text, label) for text in transfers.other_users(view, volume, node))
+        elif node is not None and is_assigned and node.id != volume.node_id and volume.has_data:
+            yield Problem(
+                f"{label} runs away from its data: it uses a separate volume {mounted.name} on "
+                f"{hostname_of(node)}, and the data is on {volume.hostname}"
+            )
+        yield from (Problem(text, volume=volume) for text in _of_data(view, volume, now))
+
+
+def _must_set_aside(home: Node, volume: Volume) -> bool:
+    """Return whether the home has other data in the volume's place. It cannot move that while a container uses it."""
+    local = home.volumes.named(volume.spec.name) if home.volumes is not None else None
+    if local is None or volume.is_installed:
+        return False
+    return bool(volume.origin) or (local.volume_id == volume.id and not volume.has_data)
+
+
+def progress_in(view: View, service: Service) -> list[str]:
+    """Describe the moves and restores that copy data while the service's tasks still run."""
+    claims = (claim for task in view.tasks_of_service(service.id) if is_live(task) for claim in task.volumes)
+    found = []
+    for volume in (view.get(Volume, volume_id) for volume_id in dict.fromkeys(claim.volume_id for claim in claims)):
+        if volume is not None and volume.transfer is not None and volume.transfer.is_active:
+            status = transfers.progress_of(view, volume)
+            done = f": {format_size(status.copied)} of {format_size(status.total)}" if status.total else ""
+            found.append(advice.on_transfer(view, volume.spec.name, volume.transfer) + done)
+    return found[:_MOST]
+
+
+def _has_other_options(node: Node, mounted: Mounted) -> bool:
+    local = node.volumes.named(mounted.name) if node.volumes is not None else None
+    # A mount without labels and options may be of an external volume, whose options the spec does not know.
+    is_declared = bool(mounted.options or mounted.labels) and mounted.options is not None
+    return is_declared and local is not None and not local.state and local.options != mounted.options
+
+
+def _on_options(mounted: Mounted, nodes: list[Node]) -> str:
+    hosts = ", ".join(sorted(map(hostname_of, nodes)))
+    return (
+        f"volume {mounted.name} exists on {hosts} with another driver or other driver_opts than the service asks "
+        f"for, and tasks there use the old ones. Give the volume a new name, or remove the service and run "
+        f"`docker volume rm {mounted.name}` there, which deletes the data that the volume keeps on that node"
+    )
+
+
+def _as_service(view: View, spec: ServiceSpec) -> Service:
+    return replace(view.service_by_name(spec.name) or Service(), spec=spec)
+
+
+def of_spec(view: View, spec: ServiceSpec) -> list[str]:
+    """Return warnings about the volumes of a service that is created or updated."""
+    service = _as_service(view, spec)
+    if not has_named_volumes(spec.task):
+        return []
+    if level_of(view) < SINCE:
+        return ["volumes do not stay with their tasks until all managers have this version of pyswarm"]
+    found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
+    if starts_first(view, service) and (names := exclusive_volumes(view, service)):
+        found.append(
+            f"updates stop the old task first, because two tasks would write to volume {names[0]}. If that is safe, "
+            f"give the volume the label {SHARING}=all"
+        )
+    return found
+
+
+def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
+    name, volume = mounted.name, view.named(Volume, mounted.name)
+    if nodes := [node for node, _ in present(view, name) if _has_other_options(node, mounted)]:
+        yield _on_options(mounted, nodes)
+    overrides = volume.spec.labels if volume is not None else {}
+    for key, value in own_labels(mounted.labels).items():
+        if overrides.get(key, value) != value:
+            yield f"the label {key} of volume {name} has no effect: `pyswarm volume update` set it to {overrides[key]}"
+    labels = {**mounted.labels, **overrides}
+    settings, policy = settings_of(labels), policy_of(view, labels)
+    if settings.backup is not None and (reason := why_no_target(view, settings.backup.target)):
+        yield f"volume {name} gets no backups: {reason}"
+    is_plain = mounted.options == "" and not any(local.options for _, local in present(view, name))
+    last_slot = max(size_of(view, service), 1) if can_bind(view, service) else 0
+    if any(item.mounted.name == name for item in bindings_of(view, service, 1 if mounted.is_per_slot else last_slot)):
+        return
+    if volume is None and not mounted.is_read_only and (settings.backup or settings.standby):
+        yield f"volume {name} gets no backups and no standby copy, because it is not bound to one node"
+    if not is_plain or not last_slot or policy is Policy.ANY or mounted.is_read_only:
+        return
+    if size_of(view, service) > 1 and not mounted.is_per_slot:
+        yield (
+            f"volume {name} has separate data on each node, because the service has several replicas. For one volume "
+            f"per replica, add {{{{.Task.Slot}}}} to its name; for one volume on one node, give it the label "
+            f"{SHARING}=all"
+        )
+    elif starts_first(view, service):
+        yield (
+            f"volume {name} does not stay with its task, because the service starts new tasks first and the placement "
+            "is prefer. Set the placement pin, or use the update order stop-first"
+        )
+
+
+def plan_of(view: View, spec: ServiceSpec) -> list[str]:
+    """Describe where the bound volumes of a service with this spec are."""
+    service = _as_service(view, spec)
+    found: dict[str, str] = {}
+    for slot in range(1, min(size_of(view, service), _MOST) + 1) if can_bind(view, service) else ():
+        for binding in bindings_of(view, service, slot):
+            name, volume = binding.mounted.name, binding.volume
+            policy = policy_of(view, {**binding.mounted.labels, **(volume.spec.labels if volume else {})})
+            if volume is not None and volume.node_id:
+                obstacle = advice.obstacle_of(view, volume)
+                place = f"is on {volume.hostname}" + (f", which {obstacle}" if obstacle else "")
+            elif volume is None and (search := homes.search(view, service, binding)).home is not None:
+                place = f"exists on {hostname_of(search.home)}, and stays there"
+            elif volume is None and search.others:
+                found[name] = advice.on_several_copies(name, search.others)
+                continue
+            else:
+                start = "with the project's files" if CONTENT_LABEL in binding.mounted.labels else "empty"
+                place = f"starts {start}, and stays on the node of its first task"
+            found[name] = f"volume {name} {place} (placement {policy})"
+    return [*found.values(), *_dropped(view, service)]
+
+
+def _dropped(view: View, service: Service) -> Iterator[str]:
+    """Describe the bound volumes that the service mounts now, but would not mount with its new spec."""
+    current = view.service(service.id)
+    kept = {mounted.name for mounted in mounted_by(service, 1)}
+    for binding in bindings_of(view, current, 1) if current is not None and can_bind(view, current) else ():
+        if binding.volume is not None and binding.volume.has_data and binding.mounted.name not in kept:
+            name, host = binding.mounted.name, binding.volume.hostname
+            yield f"volume {name} is no longer mounted by {service.spec.name}; its data stays on {host}"
+
+
+def of_drain(view: View, node: Node) -> list[str]:
+    """Describe what a drain of the node means for the volumes whose home it is."""
+    found = []
+    for volume in sorted(homed_on(view, node.id), key=lambda volume: volume.spec.name):
+        name, policy = volume.spec.name, policy_of(view, volume.labels)
+        users = ", ".join(service.spec.name for service in users_of(view, name))
+        move = f"To move it, run `pyswarm volume move {name}`"
+        if moves_on_drain(view, volume, node):
+            found.append(f"volume {name} moves to another node" + (f", with the tasks of {users}" if users else ""))
+        elif not users:
+            found.append(f"volume {name} stays on {volume.hostname}; no service uses it. {move}")
+        elif policy.waits:
+            found.append(f"volume {name} stays on {volume.hostname}, so the tasks of {users} stop. {move}")
+        else:
+            found.append(f"volume {name} stays on {volume.hostname}, and tasks of {users} start elsewhere WITHOUT it")
+    return found
+
+
+def homed_on(view: View, node_id: str) -> list[Volume]:
+    """Return the bound volumes that have their data on the node."""
+    volumes = (volume for volume in view.find(Volume, "node", node_id) if volume.node_id == node_id and volume.has_data)
+    return [volume for volume in volumes if not volume.removed and policy_of(view, volume.labels) is not Policy.ANY]
+
+
+def objections_to(view: View, service: Service, task: Task, node_id: str) -> tuple[Objection, ...]:
+    """Return why its volumes keep a task from the node. A task without a slot stands for the service's next task."""
+    size = size_of(view, service)
+    slot = task.slot or (size + 1 if has_slot_volumes(view, service) else max(size, 1))
+    bindings = bindings_of(view, service, slot, task.spec) if can_bind(view, service) else []
+    volumes = (binding.volume for binding in bindings if binding.volume is not None and binding.policy.waits)
+    elsewhere = [volume for volume in volumes if volume.has_data and volume.node_id not in ("", node_id)]
+    reasons = tuple(f"volume {volume.spec.name} is on {volume.hostname}" for volume in elsewhere)
+    return (Objection("volumes", reasons),) if reasons else ()

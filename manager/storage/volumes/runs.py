@@ -1,0 +1,223 @@
+"""Schedules backups and standby copies, and records their results."""
+
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition, PyswarmError
+from core.ids import IdSource
+from core.model import (
+    BackupTarget,
+    Node,
+    NodeState,
+    TaskState,
+    Volume,
+    VolumeJobKind,
+    VolumeJobStatus,
+    VolumeRuns,
+)
+from core.settings.cron import DEFAULT_DEADLINE
+from core.settings.cron_times import Schedule
+from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
+from manager.queries.bindings import claimants
+from manager.queries.nodes import hostname_of, is_usable, must_leave, name_of_node
+from manager.queries.tasks import is_live
+from manager.state.store import View, lookup
+from manager.storage.volumes import advice
+from manager.storage.volumes.homes import OTHER_COPY, is_missing
+from manager.storage.volumes.transfers import choose_node, is_busy, missing_feature, other_users, status_of
+
+FIRST_RETRY = 30 * SECOND
+"""The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
+MAX_SNAPSHOTS = 200
+_SHORTEST_GRACE = 60 * SECOND
+_CLOCK_TOLERANCE = 60 * SECOND
+"""A copy has its time from the home's clock. It counts for a scheduled time that is up to this much (ns) later."""
+
+Plan = BackupPlan | StandbyPlan
+
+
+def is_overdue(runs: VolumeRuns, plan: Plan, now: int) -> bool:
+    """Return whether a copy is half an interval and at least a minute late, or its scheduled time was missed."""
+    if not runs.enabled_at:
+        return False
+    if (schedule := _schedule_of(plan)) is None:
+        due = max(runs.data_at, runs.enabled_at) + plan.every
+    else:
+        due = schedule.next_after(max(runs.data_at + _CLOCK_TOLERANCE, runs.enabled_at))
+        if runs.started_at < due < now - DEFAULT_DEADLINE:
+            return True
+    return now > due + max(interval_at(plan, due - 1) // 2, _SHORTEST_GRACE)
+
+
+def interval_at(plan: Plan, now: int) -> int:
+    """Return the interval (ns) of the runs. For a cron schedule, this is the distance between its next two times."""
+    if (schedule := _schedule_of(plan)) is None:
+        return plan.every
+    first = schedule.next_after(now)
+    return schedule.next_after(first) - first
+
+
+def next_time(runs: VolumeRuns, schedule: Schedule, now: int) -> int:
+    """Return the first scheduled time (ns) that has had no run, and whose deadline has not passed.
+
+    A run counts for all times before its start, so an outage is followed by one run at most.
+    """
+    return schedule.next_after(max(runs.started_at, runs.enabled_at or now, now - DEFAULT_DEADLINE - 1))
+
+
+def _schedule_of(plan: Plan) -> Schedule | None:
+    return plan.schedule if isinstance(plan, BackupPlan) else None
+
+
+def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
+    """Return the volume after the next step of its backups, and when (ns) the next backup is due."""
+    plan, runs = settings_of(volume.labels).backup, volume.backup
+    if plan is None or not volume.has_data or volume.removed:
+        return replace(volume, backup=_disabled(runs)), None
+    if runs.place != plan.target:
+        volume, runs = replace(volume, snapshots=()), VolumeRuns(place=plan.target)
+    runs = _enabled(runs, now)
+    if runs.schedule != (schedule := plan.cron and f"{plan.cron} {plan.timezone}"):
+        runs = replace(runs, schedule=schedule, enabled_at=now)  # past times of a new schedule are not due
+    if runs.run_id:
+        status = backup_status(view, volume)
+        if status.is_done and status.snapshots:
+            volume = replace(volume, snapshots=status.snapshots[-MAX_SNAPSHOTS:])
+        if status.is_ready and (error := _why_no_stop(view, volume)):
+            status = VolumeJobStatus(is_done=True, error=error)
+        runs = _continued(view, volume, runs, status, now)
+    due = _due_time(view, volume, runs, plan, now)
+    if due is not None and due <= now:
+        runs = started(runs, ids(), now)
+        if error := why_no_backup(view, volume, plan.target):
+            runs = _finished(runs, VolumeJobStatus(error=error), now)
+        due = _due_time(view, volume, runs, plan, now)
+    return replace(volume, backup=runs), due
+
+
+def backup_status(view: View, volume: Volume) -> VolumeJobStatus:
+    return status_of(view, volume.node_id, volume.backup.run_id, volume, VolumeJobKind.BACKUP)
+
+
+def why_no_backup(view: View, volume: Volume, target: str) -> str:
+    home = view.node(volume.node_id)
+    if home is not None and (lacks := missing_feature(home, RESTIC)):
+        return f"{volume.hostname} cannot make backups: {lacks}"
+    return why_no_target(view, target)
+
+
+def _why_no_stop(view: View, volume: Volume) -> str:
+    """Return why the backup cannot stop all users of the volume. The bound tasks would then be stopped in vain."""
+    home = view.node(volume.node_id)
+    other = next(other_users(view, volume, home), "") if home is not None else ""
+    return other and f"{other}, or set {BACKUP_MODE} to `pause`"
+
+
+def why_no_target(view: View, name: str) -> str:
+    target = view.named(BackupTarget, name)
+    if target is None:
+        return f"the backup target {name} does not exist: run `pyswarm volume target create {name} URL --secret SECRET`"
+    if view.secret_by_name(target.spec.secret) is None:
+        return f"the secret {target.spec.secret} of the backup target {name} does not exist: create it"
+    return ""
+
+
+def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
+    """Return the volume after the next step of its standby copy, and when (ns) the next copy is due."""
+    plan, runs = settings_of(volume.labels).standby, volume.standby
+    if plan is None or not volume.has_data or volume.removed:
+        return replace(volume, standby=_disabled(runs)), None
+    if runs.place == volume.node_id:  # the volume has come to the standby node
+        runs = VolumeRuns()
+    runs = _enabled(runs, now)
+    if runs.run_id:
+        status = status_of(view, volume.node_id, runs.run_id, volume, VolumeJobKind.SEND_STANDBY)
+        error = status_of(view, runs.place, runs.run_id, volume, VolumeJobKind.RECEIVE).error
+        if must_leave(view.node(runs.place)):
+            error = f"{name_of_node(view, runs.place, runs.hostname)} is down, drained or removed"
+        if error and not (status.is_done and not status.error):
+            status = VolumeJobStatus(is_done=True, error=error)
+        runs = _continued(view, volume, runs, status, now)
+    due = _due_time(view, volume, runs, plan, now)
+    if due is not None and due <= now:
+        runs = started(runs, ids(), now)
+        try:
+            node = _standby_node(view, volume, plan)
+            data_at = runs.data_at if node.id == runs.place else 0
+            runs = replace(runs, place=node.id, hostname=hostname_of(node), data_at=data_at)
+        except PyswarmError as refusal:
+            runs = _finished(runs, VolumeJobStatus(error=refusal.message), now)
+        due = _due_time(view, volume, runs, plan, now)
+    return replace(volume, standby=runs), due
+
+
+def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
+    """Return the node for the next standby copy. Raises PyswarmError with the reason if there is none."""
+    name, home, last = volume.spec.name, view.node(volume.node_id), view.node(volume.standby.place)
+    if home is not None and (lacks := missing_feature(home, RSYNC)):
+        raise FailedPrecondition(f"{volume.hostname} cannot send it: {lacks}")
+    if volume.left is not None and volume.left.reason != OTHER_COPY and advice.standby_copies(view, name):
+        raise FailedPrecondition("the volume has started without its data, so the copy of that data is not replaced")
+    node = lookup(view, Node, plan.node) if plan.node else last if is_usable(last) and last is not home else None
+    if node is None:
+        return choose_node(view, [volume], RSYNC, None, exclude=volume.node_id)
+    if node is home:
+        raise FailedPrecondition(f"the standby node {plan.node} is the volume's home: choose another node")
+    if lacks := "it is down or drained" if must_leave(node) else missing_feature(node, RSYNC):
+        raise FailedPrecondition(f"{hostname_of(node)} cannot receive it: {lacks}")
+    return node
+
+
+def started(runs: VolumeRuns, run_id: str, now: int) -> VolumeRuns:
+    return replace(runs, run_id=run_id, started_at=now, has_stopped=False)
+
+
+def _enabled(runs: VolumeRuns, now: int) -> VolumeRuns:
+    """Return `runs` with their schedule switched on. With an interval, the first run is then due at once."""
+    if runs.enabled_at:
+        return runs
+    return replace(runs, enabled_at=now, started_at=runs.started_at if runs.run_id else 0)
+
+
+def _disabled(runs: VolumeRuns) -> VolumeRuns:
+    return replace(runs, run_id="", enabled_at=0, error="", failures=0)
+
+
+def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
+    home = view.node(volume.node_id)
+    if status.is_done:
+        return _finished(runs, status, now)
+    if home is None or home.status.state is NodeState.DOWN:
+        return _finished(runs, VolumeJobStatus(error=f"{volume.hostname} {advice.obstacle_of(view, volume)}"), now)
+    return replace(runs, run_id="") if is_busy(volume) else runs
+
+
+def _finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
+    failures = runs.failures + 1 if status.error else 0
+    data_at = max(runs.data_at, status.data_at)
+    return replace(runs, run_id="", finished_at=now, error=status.error, failures=failures, data_at=data_at)
+
+
+def can_run(view: View, volume: Volume) -> bool:
+    """Return whether the home can copy the volume now."""
+    home = view.node(volume.node_id)
+    is_ready = home is not None and home.status.state is NodeState.READY
+    return is_ready and volume.is_installed and not is_missing(view, volume) and not is_busy(volume)
+
+
+def _due_time(view: View, volume: Volume, runs: VolumeRuns, plan: Plan, now: int) -> int | None:
+    """Return when (ns) the next run starts; None if it waits for an event."""
+    if runs.run_id or not can_run(view, volume):
+        return None
+    schedule = _schedule_of(plan)
+    scheduled = next_time(runs, schedule, now) if schedule is not None else None
+    if not runs.started_at:
+        # A database that is still being set up has nothing to save, and cannot write a dump.
+        starts = any(is_live(task) and task.status.state < TaskState.RUNNING for task in claimants(view, volume))
+        return None if starts else scheduled or 0
+    if runs.finished_at < runs.started_at:  # a move or restore has interrupted the last run
+        return 0
+    if runs.failures:
+        retry = runs.finished_at + (FIRST_RETRY << min(runs.failures - 1, 20))
+        return min(retry, scheduled or runs.finished_at + plan.every)
+    return scheduled or runs.started_at + plan.every

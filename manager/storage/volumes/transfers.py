@@ -1,0 +1,305 @@
+"""Starts moves, and takes moves and restores through their steps (see core.model.TransferStep)."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition
+from core.model import (
+    Availability,
+    Node,
+    NodeState,
+    Service,
+    Task,
+    TransferStep,
+    Volume,
+    VolumeJobKind,
+    VolumeJobStatus,
+    VolumeTransfer,
+)
+from core.model.volumes import INCOMING
+from core.settings.volumes import HOMES, RSYNC
+from manager.queries.bindings import claimants, group_of, leaves_with_drain, tasks_using, users_of
+from manager.queries.mounts import mounted_by
+from manager.queries.nodes import has_feature, hostname_of, is_usable, must_leave, name_of_node
+from manager.queries.tasks import example_task, is_dead, is_live
+from manager.scheduler.verdicts import objections_on
+from manager.state.store import Transaction, View
+from manager.storage.volumes import advice
+from manager.storage.volumes.homes import is_missing, next_generation
+
+CANCELLED = "it was cancelled"
+FAILURE_SHOWN = 3600 * SECOND
+"""How long (ns) a failed move or restore counts as a problem."""
+FIRST_RETRY = 10 * SECOND
+LONGEST_RETRY = 600 * SECOND
+"""After a failure, a drain tries its move again. The pause doubles from FIRST_RETRY up to this time (ns)."""
+
+
+def job_id(run_id: str, volume: Volume, kind: VolumeJobKind) -> str:
+    return f"{run_id}-{volume.id}-{kind.name.lower()}"
+
+
+def status_of(view: View, node_id: str, run_id: str, volume: Volume, kind: VolumeJobKind) -> VolumeJobStatus:
+    node = view.node(node_id)
+    if node is None or node.volumes is None:
+        return VolumeJobStatus()
+    return node.volumes.job(job_id(run_id, volume, kind))
+
+
+def progress_of(view: View, volume: Volume) -> VolumeJobStatus:
+    """Return the status of the job that copies the data in the present step of the volume's transfer."""
+    transfer = volume.transfer
+    if transfer is None or not transfer.is_active:
+        return VolumeJobStatus()
+    if not transfer.is_move:
+        return status_of(view, transfer.to_node, transfer.id, volume, VolumeJobKind.RESTORE)
+    return status_of(view, volume.node_id, transfer.id, volume, sender_kind(transfer))
+
+
+def sender_kind(transfer: VolumeTransfer) -> VolumeJobKind:
+    return VolumeJobKind.FINAL_COPY if transfer.step is TransferStep.FINISHING else VolumeJobKind.PRECOPY
+
+
+def is_busy(volume: Volume) -> bool:
+    return volume.transfer is not None and volume.transfer.is_active
+
+
+def is_installing(volume: Volume) -> bool:
+    """Return whether a transfer has brought the data to the home, which has not put it in place yet."""
+    transfer = volume.transfer
+    is_done = transfer is not None and transfer.step is TransferStep.DONE and transfer.to_node == volume.node_id
+    return is_done and not volume.is_installed
+
+
+def install_error(view: View, volume: Volume) -> str:
+    """Return why the home cannot put a transfer's data in place; empty if nothing is known."""
+    home = view.node(volume.node_id)
+    if home is None or home.status.state is NodeState.DOWN or is_missing(view, volume):
+        return advice.on_obstacle(view, volume, advice.obstacle_of(view, volume))
+    local = home.volumes.named(volume.spec.name) if home.volumes is not None else None
+    return local.error if local is not None else ""
+
+
+def placeholder_expiry(view: View, volume: Volume) -> int | None:
+    """Return when (ns) to delete a volume that exists only because of a failed restore; None for other volumes.
+
+    It stays while its failure is shown, and while a service mounts it, whose tasks would else start without data.
+    """
+    name, transfer = volume.spec.name, volume.transfer
+    is_placeholder = volume.has_data and not volume.node_id and volume.generation == 1
+    if not is_placeholder or volume.removals or is_busy(volume) or users_of(view, name):
+        return None
+    return 0 if transfer is None or transfer.error == CANCELLED else transfer.step_at + FAILURE_SHOWN
+
+
+def stops_tasks(volume: Volume) -> bool:
+    return volume.transfer is not None and volume.transfer.step in (TransferStep.STOPPING, TransferStep.FINISHING)
+
+
+# Starting
+
+
+def start_move(tx: Transaction, volume: Volume, to: Node | None, move_id: str, now: int, attempt: int = 0) -> None:
+    """Move the volume's group to the node `to`, or to a suitable node. Raises FailedPrecondition."""
+    group = group_of(tx, volume)
+    for each in group:
+        if reason := _why_immovable(tx, each):
+            raise FailedPrecondition(reason)
+    if to is not None and to.id == volume.node_id:
+        raise FailedPrecondition(f"volume {volume.spec.name} is on {volume.hostname} already")
+    failed_on = volume.transfer.to_node if volume.transfer is not None and volume.transfer.error else ""
+    target = choose_node(tx, group, RSYNC, to, exclude=volume.node_id, avoid=failed_on)
+    transfer = VolumeTransfer(move_id, target.id, started_at=now, step_at=now, attempt=attempt)
+    for each in group:
+        tx.update(replace(each, transfer=transfer))
+
+
+def _why_immovable(view: View, volume: Volume) -> str:
+    name, home = volume.spec.name, view.node(volume.node_id)
+    if volume.transfer is not None and volume.transfer.is_active:
+        return f"{advice.on_transfer(view, name, volume.transfer)}: wait, or run `pyswarm volume move {name} --cancel`"
+    if not volume.node_id or volume.removed:
+        return f"volume {name} has no data that could move"
+    if home is None or home.status.state is NodeState.DOWN or is_missing(view, volume):
+        return advice.on_obstacle(view, volume, advice.obstacle_of(view, volume))
+    if lacks := missing_feature(home, RSYNC):
+        return f"{volume.hostname} cannot send volume {name}: {lacks}"
+    if not volume.is_installed:
+        return f"{volume.hostname} has not prepared volume {name} yet: try again in a moment"
+    return next(other_users(view, volume, home), "")
+
+
+def other_users(view: View, volume: Volume, node: Node) -> Iterator[str]:
+    """Yield a message for each task that uses the node's volume of this name, but does not follow the volume."""
+    for task, _ in tasks_using(view, volume.spec.name):
+        if task.node_id == node.id and is_live(task) and all(claim.volume_id != volume.id for claim in task.volumes):
+            yield (
+                f"task {task.service_name}.{task.place} uses the volume {volume.spec.name} of {hostname_of(node)}, "
+                "but is not bound to it: stop that task first"
+            )
+
+
+def missing_feature(node: Node, feature: str) -> str:
+    """Return what to do if the node lacks the feature; else an empty string."""
+    if not has_feature(node, HOMES):
+        return "update pyswarm on that node"
+    return "" if has_feature(node, feature) else f"install {feature} on that node, such as with `apt install {feature}`"
+
+
+def choose_node(
+    view: View,
+    group: Sequence[Volume],
+    feature: str,
+    wanted: Node | None,
+    exclude: str = "",
+    avoid: str = "",
+    prefer: str = "",
+) -> Node:
+    """Return `wanted`, or the least loaded node that can take the volumes and their tasks.
+
+    The node `prefer` is chosen first, and `avoid` last. Raises FailedPrecondition with the reasons if none is suitable.
+    """
+    nodes = [wanted] if wanted is not None else [node for node in view.nodes() if node.id != exclude]
+    nodes.sort(key=lambda node: (node.id != prefer, node.id == avoid, *_load(view, node)))
+    reasons = []
+    for node in nodes:
+        reason = why_unsuitable(view, group, node, feature)
+        if not reason:
+            return node
+        reasons.append(f"{hostname_of(node)}: {reason}")
+    listed = "; ".join(reasons[:3]) or "the cluster has no other node"
+    start = "this node cannot" if wanted is not None else "no node can"
+    raise FailedPrecondition(f"{start} take volume {group[0].spec.name} ({listed})")
+
+
+def _load(view: View, node: Node) -> tuple[int, str]:
+    return sum(map(is_live, view.tasks_of_node(node.id))), hostname_of(node)
+
+
+def why_unsuitable(view: View, group: Sequence[Volume], node: Node, feature: str) -> str:
+    if not is_usable(node):
+        is_ready = node.status.state is NodeState.READY
+        return f"its availability is {node.spec.availability.name.lower()}" if is_ready else "it is not ready"
+    if lacks := missing_feature(node, feature):
+        return lacks
+    for volume in group:
+        if reason := next(other_users(view, volume, node), ""):
+            return reason
+        for service in users_of(view, volume.spec.name) if node.id != volume.node_id else ():
+            if objections := objections_on(view, example_task(service), node):
+                return f"it cannot run {service.spec.name}: {objections[0].reasons[0]}"
+    return ""
+
+
+def follow_drain(tx: Transaction, volume: Volume, move_id: str, now: int) -> int | None:
+    """Start the move that the drain of the volume's home requires. After a failure, return when to try again (ns)."""
+    last = volume.transfer
+    has_failed = last is not None and last.step is TransferStep.FAILED and last.attempt > 0
+    attempt = last.attempt + 1 if last is not None and has_failed else 1
+    if last is not None and has_failed and now < (retry := _retry_time(last)):
+        return retry
+    try:
+        start_move(tx, volume, None, move_id, now, attempt)
+    except FailedPrecondition as error:
+        failed = VolumeTransfer(move_id, "", TransferStep.FAILED, now, now, error.message, attempt=attempt)
+        tx.update(replace(volume, transfer=failed))
+        return _retry_time(failed)
+    return None
+
+
+def _retry_time(failed: VolumeTransfer) -> int:
+    return failed.step_at + min(FIRST_RETRY << min(failed.attempt - 1, 10), LONGEST_RETRY)
+
+
+# Continuing
+
+
+def members_of(view: View, transfer: VolumeTransfer) -> list[Volume]:
+    """Return the volumes of an active transfer."""
+    volumes = view.find(Volume, "node", transfer.to_node)
+    return [item for item in volumes if item.transfer and item.transfer.id == transfer.id and item.transfer.is_active]
+
+
+def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
+    """Take the next step of an active transfer, if the present step has ended for all its volumes."""
+    group = members_of(tx, transfer)
+    if error := next(filter(None, (_failure(tx, volume, transfer) for volume in group)), ""):
+        fail(tx, transfer, error, now)
+        return
+    if transfer.step is TransferStep.STOPPING:
+        if not all(_has_stopped(tx, volume, transfer) for volume in group):
+            return
+    elif not all(progress_of(tx, volume).is_done for volume in group):
+        return
+    elif not transfer.is_move:
+        transfer = replace(transfer, data_at=progress_of(tx, group[0]).data_at)
+    step = TransferStep(transfer.step + 1)
+    if step is TransferStep.FINISHING and not transfer.is_move:
+        step = TransferStep.DONE
+    for volume in group:
+        arrived = _arrived(tx, volume, transfer) if step is TransferStep.DONE else volume
+        tx.update(replace(arrived, transfer=replace(transfer, step=step, step_at=now)))
+
+
+def fail(tx: Transaction, transfer: VolumeTransfer, error: str, now: int) -> None:
+    for volume in members_of(tx, transfer):
+        tx.update(replace(volume, transfer=replace(transfer, step=TransferStep.FAILED, step_at=now, error=error)))
+
+
+def protect_writes_of(tx: Transaction, service: Service, task: Task, now: int) -> list[str]:
+    """Keep a move from losing what a task without a claim writes on the move's source. Return the changed volumes' ids.
+
+    A move in progress fails. After a completed move, the source's data no longer expires.
+    """
+    changed, claimed = [], {claim.name for claim in task.volumes}
+    for mounted in mounted_by(service, task.slot or 1, task.spec):
+        volume = tx.named(Volume, mounted.name)
+        if volume is None or mounted.is_read_only or mounted.name in claimed:
+            continue
+        transfer = volume.transfer
+        if volume.moved_from == task.node_id:
+            tx.update(replace(volume, moved_from=""))
+            changed.append(volume.id)
+        elif volume.node_id == task.node_id and transfer is not None and transfer.is_active and transfer.is_move:
+            changed += [member.id for member in members_of(tx, transfer)]
+            user = f"{task.service_name}.{task.place}"
+            fail(tx, transfer, f"task {user} has started on {volume.hostname}, but is not bound to the volume", now)
+    return changed
+
+
+def _failure(view: View, volume: Volume, transfer: VolumeTransfer) -> str:
+    target, home = view.node(transfer.to_node), view.node(volume.node_id)
+    if must_leave(target):
+        return f"{name_of_node(view, transfer.to_node)} is down, drained or removed"
+    if target is not None and target.spec.availability is Availability.PAUSE:
+        return f"{hostname_of(target)} is paused, so the volume's tasks could not start there"
+    is_down = home is not None and home.status.state is NodeState.DOWN
+    if (home is None and transfer.is_move) or (is_down and not transfer.node_is_off):
+        return f"{volume.hostname} {advice.obstacle_of(view, volume)}"
+    if transfer.attempt and transfer.step is TransferStep.COPYING and not leaves_with_drain(view, volume):
+        return CANCELLED
+    received = status_of(view, transfer.to_node, transfer.id, volume, VolumeJobKind.RECEIVE)
+    error, source = received.error or progress_of(view, volume).error, backed_up_volume(view, transfer)
+    if error and source is not None and source.backup_check.failures:
+        return f"{error}. The backup {advice.where_backup_lies(view, source)}"
+    return error
+
+
+def backed_up_volume(view: View, transfer: VolumeTransfer) -> Volume | None:
+    """Return the volume whose backups the transfer restores, if it has known backups on that target."""
+    source = view.named(Volume, transfer.of_volume) if transfer.target else None
+    return source if source is not None and source.snapshots and source.backup.place == transfer.target else None
+
+
+def _has_stopped(view: View, volume: Volume, transfer: VolumeTransfer) -> bool:
+    """Return whether the tasks on the home have ended, or the home is off."""
+    home = view.node(volume.node_id)
+    if home is None or (home.status.state is NodeState.DOWN and transfer.node_is_off):
+        return True
+    return all(is_dead(task) for task in claimants(view, volume) if task.node_id == home.id)
+
+
+def _arrived(view: View, volume: Volume, transfer: VolumeTransfer) -> Volume:
+    arrived = next_generation(volume, view.node(transfer.to_node), has_data=True, origin=INCOMING)
+    return replace(arrived, moved_from=volume.node_id) if transfer.is_move else replace(arrived, left=None)

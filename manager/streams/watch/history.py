@@ -1,0 +1,187 @@
+"""Keeps the last changes of the store, so that watchers can resume after an interruption."""
+
+from collections import deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, fields
+from functools import cache
+from heapq import merge
+from itertools import groupby, takewhile
+from operator import attrgetter
+from typing import Any, cast
+
+from core.codec import encode
+from core.errors import FailedPrecondition
+from core.model import Service, StoreObject, Task, TaskSpec
+from manager.state.store import STORED, Commit, Event, EventKind, Kind
+from manager.streams.watch.selector import ALL_KINDS
+
+KEPT = 8192
+"""The maximum number of changes of each kind of object. With a common limit, changes of tasks would displace all
+others. For the same reason, the runs of cron jobs have limits of their own."""
+KEPT_SIZE = 16 << 20
+"""The maximum size of the serialized changes of each kind of object, in bytes. In memory, changes are several times
+larger."""
+NEVER = 2**63
+"""Later than all times."""
+_TASK_SIZE = 512
+"""The estimated size of a task in bytes, without the spec and the texts of the status."""
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    version: int
+    """The index of the Raft log entry with these changes."""
+    at: int
+    """When the leader proposed the entry, in nanoseconds since the epoch."""
+    events: tuple[Event, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Kept:
+    order: tuple[int, int]
+    """The index of the Raft log entry, and the change's position in this entry."""
+    at: int
+    event: Event
+    size: int
+
+
+class VersionLost(FailedPrecondition):
+    def __init__(self, version: int, oldest: int) -> None:
+        super().__init__(
+            f"cannot resume after version {version}: only changes after version {oldest} are kept; "
+            f"list the objects again, and watch from the version of that list"
+        )
+
+
+class History:
+    def __init__(self, version: int, kept: int = KEPT, size: int = KEPT_SIZE) -> None:
+        """Keeps at most `kept` changes and `size` bytes of each kind, but always the newest change."""
+        self.version = version
+        self._kept = kept
+        self._size = size
+        self._rings: dict[Kind, _Ring] = {}
+        self._run_rings: dict[Kind, _Ring] = {}
+        """The changes of tasks and services by the runs of cron jobs."""
+        self._begins_at = 0
+        """The time of the first change after a restored snapshot; 0 if no snapshot was restored."""
+        self._reset(version)
+
+    def take(self, commit: Commit) -> None:
+        """A restored snapshot clears the history, because the changes that led to the snapshot are unknown."""
+        self.version = commit.index
+        if commit.restored:
+            self._reset(commit.index)
+            self._begins_at = NEVER
+        elif self._begins_at == NEVER:
+            self._begins_at = commit.at
+        for position, event in enumerate(commit.events):
+            if (watched := _watched(event)) is not None:
+                # If the entry consists of this object, its size saves the encoding of the object.
+                is_entry = len(commit.events) == 1 and watched is event and event.kind is not EventKind.DELETE
+                size = commit.size if is_entry else 0
+                rings = self._run_rings if _is_of_run(event) else self._rings
+                rings[type(event.object)].add((commit.index, position), commit.at, watched, size)
+
+    def after(self, version: int, kinds: Iterable[Kind]) -> list[Changes]:
+        """Raises VersionLost if some of the changes are no longer kept."""
+        rings = self._rings_of(kinds)
+        oldest = max((ring.oldest for ring in rings), default=0)
+        if version < oldest:
+            raise VersionLost(version, oldest)
+        return _by_entry(ring.after(version) for ring in rings)
+
+    def since(self, at: int, kinds: Iterable[Kind]) -> list[Changes]:
+        """Return the changes since `at`. Check all kept changes, because a new leader's clock may be behind."""
+        return _by_entry([kept for kept in ring.changes if kept.at >= at] for ring in self._rings_of(kinds))
+
+    def complete_since(self, kinds: Iterable[Kind], with_runs: bool = True) -> int:
+        """Return the time (ns) since which all changes are kept; NEVER if nothing changed after a restored snapshot."""
+        return max([self._begins_at, *(ring.complete_since for ring in self._rings_of(kinds, with_runs))])
+
+    def _rings_of(self, kinds: Iterable[Kind], with_runs: bool = True) -> list["_Ring"]:
+        groups = (self._rings, self._run_rings) if with_runs else (self._rings,)
+        return [rings[kind] for kind in kinds for rings in groups if kind in rings]
+
+    def _reset(self, version: int) -> None:
+        self._rings = {kind: _Ring(version, self._kept, self._size) for kind in ALL_KINDS}
+        self._run_rings = {kind: _Ring(version, self._kept, self._size) for kind in (Service, Task)}
+
+
+class _Ring:
+    def __init__(self, version: int, max_count: int, max_size: int) -> None:
+        self.oldest = version
+        """All changes after this version are kept."""
+        self.complete_since = 0
+        """The time (ns) of the newest change that was dropped."""
+        self.changes: deque[_Kept] = deque()
+        self._max_count = max_count
+        self._max_size = max_size
+        self._size = 0
+        self._spec: TaskSpec | None = None
+        """The last spec whose size was added. The tasks of a service share one spec, so its size is added only once."""
+
+    def add(self, order: tuple[int, int], at: int, event: Event, size: int) -> None:
+        """Keep a change. `size` is the size of its serialized object; 0 if it is unknown."""
+        kept = _Kept(order, at, event, self._size_of(event, size))
+        self._size += kept.size
+        while self.changes and (len(self.changes) >= self._max_count or self._size > self._max_size):
+            dropped = self.changes.popleft()
+            self._size -= dropped.size
+            self.oldest = dropped.order[0]
+            self.complete_since = max(self.complete_since, dropped.at)
+        self.changes.append(kept)
+
+    def after(self, version: int) -> list[_Kept]:
+        return list(takewhile(lambda kept: kept.order[0] > version, reversed(self.changes)))[::-1]
+
+    def _size_of(self, event: Event, known: int) -> int:
+        """Return how many bytes the event adds. The size of `event.old` was added with an earlier change."""
+        item = event.object
+        if not isinstance(item, Task):
+            return known or int(encode(item).ByteSize())
+        size = _TASK_SIZE + len(item.status.message) + len(item.status.err)
+        has_new_spec = not isinstance(event.old, Task) or event.old.spec is not item.spec
+        if has_new_spec and item.spec is not self._spec:
+            self._spec = item.spec
+            size += encode(item.spec).ByteSize()
+        return size
+
+
+def _is_of_run(event: Event) -> bool:
+    """Return whether the event changes a task of a cron job, or only the job's status."""
+    item = event.object
+    if isinstance(item, Task):
+        return item.scheduled_at != 0
+    is_cron_update = isinstance(item, Service) and item.cron is not None and event.kind is EventKind.UPDATE
+    return is_cron_update and cast(Service, event.old).spec == cast(Service, item).spec
+
+
+def _by_entry(changes_by_kind: Iterable[list[_Kept]]) -> list[Changes]:
+    found = []
+    for version, group in groupby(merge(*changes_by_kind, key=lambda kept: kept.order), lambda kept: kept.order[0]):
+        entry = list(group)
+        found.append(Changes(version, entry[0].at, tuple(kept.event for kept in entry)))
+    return found
+
+
+def _watched(event: Event) -> Event | None:
+    """Return the event without the parts that watchers do not receive. Return None if only these parts changed."""
+    watched = STORED[type(event.object)].watched
+    if watched is None:
+        return event
+    new, old = watched(event.object), event.old and watched(event.old)
+    if new is event.object and old is event.old:
+        return event
+    is_hidden = event.kind is EventKind.UPDATE and _is_same(new, old) and not _is_same(event.object, event.old)
+    return None if is_hidden else Event(event.kind, new, old)
+
+
+def _is_same(new: StoreObject, old: StoreObject | None) -> bool:
+    """Return whether two versions of an object differ at most in `meta`."""
+    values = _values(cast(Any, type(new)))
+    return values(new) == values(old)
+
+
+@cache
+def _values(kind: Any) -> Callable[[Any], object]:
+    return attrgetter(*(field.name for field in fields(kind) if field.name != "meta"))

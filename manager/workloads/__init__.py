@@ -1,0 +1,1 @@
+"""Jobs, cron jobs, one-off jobs, sidecars and autoscaling."""

@@ -1,0 +1,139 @@
+"""The jobs of `stack run`: derives them from a service's spec, and removes them when their lease ends."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition
+from core.limits import MAX_SERVICE_NAME
+from core.model import (
+    EndpointMode,
+    EndpointSpec,
+    HealthCheck,
+    MountType,
+    Placement,
+    RestartCondition,
+    RestartPolicy,
+    Service,
+    ServiceMode,
+    ServiceSpec,
+    Volume,
+)
+from core.settings import paths
+from core.settings.labels import STACK
+from core.settings.one_offs import LEASE_SECONDS, OF_STACK, ONE_OFF, SINCE, TERMINAL
+from core.settings.volumes import Sharing, settings_of
+from manager.queries.bindings import present, tasks_using
+from manager.queries.mounts import mounted_by
+from manager.queries.nodes import hostname_of
+from manager.queries.tasks import is_live, is_running, satisfies
+from manager.state.store import Event, Transaction, View
+from manager.state.store.level import level_of
+from manager.state.worklist import Timers
+
+_GRACE_PERIOD = 2 * SECOND
+"""The default is short, because a shell as first process ignores SIGTERM."""
+
+
+def one_off_spec(view: View, spec: ServiceSpec, suffix: str, size: Sequence[int]) -> ServiceSpec:
+    """Return the job that runs the container of `spec` once. It gets no request that is meant for the service.
+
+    `suffix` makes its name unique. `size` is the height and width of its terminal, if it has one. Raises
+    FailedPrecondition if the managers or the possible nodes have an earlier version.
+    """
+    labels = {key: value for key, value in spec.labels.items() if key.startswith(paths.PREFIX) or key == paths.SHARED}
+    labels |= {ONE_OFF: spec.name, OF_STACK: spec.labels.get(STACK, ""), TERMINAL: "x".join(map(str, size))}
+    own, placement, node_id = spec.task.container, spec.task.placement or Placement(), _node_with_data(view, spec)
+    task = replace(
+        spec.task,
+        container=replace(
+            own,
+            hostname="",  # DNS would have it
+            tty=bool(size),
+            open_stdin=True,
+            health_check=HealthCheck(test=("NONE",)),
+            stop_grace_period=_GRACE_PERIOD if own.stop_grace_period is None else own.stop_grace_period,
+            run_options=own.run_options and replace(own.run_options, post_start=(), pre_stop=()),
+        ),
+        restart=RestartPolicy(condition=RestartCondition.NONE),
+        placement=replace(placement, constraints=(*placement.constraints, f"node.id=={node_id}"))
+        if node_id
+        else placement,
+        networks=tuple(replace(network, aliases=(), address="") for network in spec.task.networks),
+    )
+    ending = f"-run-{suffix}"
+    job = ServiceSpec(
+        name=spec.name[: MAX_SERVICE_NAME - len(ending)] + ending,
+        labels=labels,
+        task=task,
+        mode=ServiceMode.REPLICATED_JOB,
+        endpoint=EndpointSpec(mode=EndpointMode.DNSRR),
+    )
+    _check_versions(view, job)
+    return job
+
+
+def check_no_second_writer(view: View, spec: ServiceSpec) -> None:
+    """Raise FailedPrecondition if the service's own command would run on a volume that allows only one writer."""
+    for mounted in mounted_by(Service(spec=spec), 1):
+        volume = view.named(Volume, mounted.name)
+        if mounted.is_read_only or settings_of(volume.labels if volume else mounted.labels).sharing is Sharing.ALL:
+            continue
+        for task, use in tasks_using(view, mounted.name):
+            if is_live(task) and not use.is_read_only:
+                raise FailedPrecondition(
+                    f"{task.service_name} is writing to volume {mounted.name}, which allows one writer: name the "
+                    f"command to run, such as `pyswarm stack run {spec.name} sh`"
+                )
+
+
+def _node_with_data(view: View, spec: ServiceSpec) -> str:
+    """Return the id of the node on which the service's mounts have their data; empty if any node will do."""
+    names = [mounted.name for mounted in mounted_by(Service(spec=spec), 1)]
+    homes = [volume.node_id for name in names if (volume := view.named(Volume, name)) is not None]
+    service = view.service_by_name(spec.name)
+    has_data = names or any(m.type is MountType.BIND and not m.files for m in spec.task.container.mounts)
+    tasks = view.tasks_of_service(service.id) if service is not None and has_data else ()
+    beside = [task.node_id for task in sorted(tasks, key=lambda task: task.slot) if is_running(view, task)]
+    copies = [node.id for name in names for node, _ in present(view, name)]
+    return next(filter(None, (*homes, *beside, *copies)), "")
+
+
+def _check_versions(view: View, job: ServiceSpec) -> None:
+    if level_of(view) < SINCE:
+        raise FailedPrecondition(
+            "`stack run` needs a newer pyswarm on all managers: update them, or use `pyswarm exec`"
+        )
+    nodes = [node for node in view.nodes() if satisfies(node, job.task)]
+    if nodes and all(node.description is None or node.description.level < SINCE for node in nodes):
+        raise FailedPrecondition(
+            f"the command must run on {' or '.join(sorted(map(hostname_of, nodes)))}, where pyswarm is too old for "
+            "`stack run`: update it there, or use `pyswarm exec`"
+        )
+
+
+class Leases:
+    """Implements `Controller`. Each write of a job renews its lease, and so does a new leader."""
+
+    def __init__(self) -> None:
+        self._ends: Timers[str] = Timers()
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        for service in tx.services():
+            self._renew(service, now)
+        return self._ends.next
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        for event in events:
+            if isinstance(event.object, Service):
+                self._renew(event.object, now)
+        for service_id in self._ends.take_due(now):
+            if tx.service(service_id) is not None:
+                tx.delete(Service, service_id)
+        return self._ends.next
+
+    def _renew(self, service: Service, now: int) -> None:
+        if ONE_OFF in service.spec.labels and service.spec.mode.is_job:
+            self._ends.set(service.id, now + LEASE_SECONDS * SECOND)
+        else:
+            self._ends.clear(service.id)

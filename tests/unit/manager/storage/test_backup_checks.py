@@ -1,0 +1,151 @@
+"""A backup counts only if it can be read without the volume's home. The volume `data` is on the node a."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.model import BackupCheck, Node, NodeState, Placement, Role, VolumeAction
+from core.model import VolumeJobKind as Job
+from core.settings.volumes import HOMES, RESTIC, RSYNC, BackupState
+from manager.storage.volumes.backup_checks import MOST_READERS
+from manager.storage.volumes.homes import backup_state
+from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.unit.daemon.metrics.test_volumes import values
+from tests.unit.manager.storage.test_volume_copies import back_up
+
+MISSING = {"is_done": True, "error": "there is no repository"}
+ON_A = "lies in /backups/data on a, and no other node has read it"
+
+
+@pytest.fixture
+def cluster():
+    made = VolumeCluster()
+    made.add_target()
+    made.db = made.deploy(using(mount(backup="offsite every=1d"), placement=Placement(("node.id==a",))))
+    constrain(made)
+    return made
+
+
+def constrain(cluster, *constraints):
+    spec = cluster.service(cluster.db.id).spec
+    cluster.update(cluster.db.id, replace(spec, task=replace(spec.task, placement=Placement(constraints))))
+    cluster.follow()
+
+
+def readers(cluster):
+    return [node_id for node_id, _ in cluster.jobs(Job.CHECK_BACKUP)]
+
+
+def state(cluster):
+    return backup_state(cluster.volume())
+
+
+def set_features(cluster, node_id, *features):
+    cluster.change_node(node_id, description=replace(cluster.node(node_id).description, volume_features=features))
+
+
+def test_backup_that_no_other_node_finds_does_not_count_until_one_reads_it(cluster):
+    back_up(cluster)
+    assert state(cluster) is BackupState.UNCHECKED
+    for reader in "bc":
+        assert readers(cluster) == [reader]
+        cluster.respond(Job.CHECK_BACKUP, **MISSING)
+    assert f"does not count: it {ON_A} (c: there is no repository)" in cluster.problems(cluster.db)
+    assert (values(cluster)["backup_unreadable"], values(cluster)["backup_data_timestamp_seconds"]) == (1, 0)
+    assert not readers(cluster)
+    cluster.wait(31)
+    cluster.respond(Job.CHECK_BACKUP)
+    assert (state(cluster), cluster.problems(cluster.db), readers(cluster)) == (BackupState.READABLE, "", [])
+    assert values(cluster)["backup_data_timestamp_seconds"] == cluster.volume().backup.data_at / SECOND
+
+
+def test_advice_on_a_lost_home_says_where_the_backup_lies_instead_of_advising_the_restore(cluster):
+    back_up(cluster)
+    cluster.set_state("a", NodeState.DOWN)
+    assert "which no other node has read yet, with `pyswarm volume restore" in cluster.problems(cluster.db)
+    for _ in "bc":
+        cluster.respond(Job.CHECK_BACKUP, **MISSING)
+    assert "volume restore" not in cluster.problems(cluster.db)
+    assert f"UTC {ON_A}" in cluster.problems(cluster.db)
+    cluster.command(VolumeAction.RESTORE, node_is_off=True)
+    cluster.respond(Job.RESTORE, **MISSING)
+    assert cluster.volume().transfer.error.startswith(f"there is no repository. The backup {ON_A}")
+
+
+def test_node_that_has_read_a_backup_checks_the_next_one_and_restores_it(cluster):
+    back_up(cluster)
+    cluster.respond(Job.CHECK_BACKUP, **MISSING)
+    cluster.respond(Job.CHECK_BACKUP)
+    cluster.wait(1)
+    cluster.command(VolumeAction.BACKUP)
+    back_up(cluster, "bbbb")
+    assert (readers(cluster), state(cluster)) == (["c"], BackupState.READABLE)
+    cluster.respond(Job.CHECK_BACKUP)
+    cluster.set_state("a", NodeState.DOWN)
+    cluster.command(VolumeAction.RESTORE, node_is_off=True)
+    ((node_id, job),) = cluster.jobs(Job.RESTORE)
+    assert (node_id, job.data_at) == ("c", cluster.volume().snapshots[-1].at)
+
+
+def test_backup_is_checked_again_when_the_volume_moves_to_its_reader(cluster):
+    back_up(cluster)
+    cluster.respond(Job.CHECK_BACKUP)
+    cluster.command(VolumeAction.MOVE, node="b")
+    cluster.finish_move()
+    assert readers(cluster) == ["a"]
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_backup_of_the_only_node_counts_if_it_is_on_another_machine(cluster, is_remote):
+    for node_id in "bc":
+        cluster.write(lambda tx, node_id=node_id: tx.delete(Node, node_id))
+    back_up(cluster)
+    assert readers(cluster) == ["a"]
+    cluster.respond(Job.CHECK_BACKUP, is_done=True, is_remote=is_remote)
+    assert state(cluster) is (BackupState.READABLE if is_remote else BackupState.UNREADABLE)
+    assert (ON_A in cluster.problems(cluster.db)) != is_remote
+
+
+def test_reader_that_goes_down_is_replaced_without_an_alarm(cluster):
+    back_up(cluster)
+    cluster.set_state("b", NodeState.DOWN)
+    assert (readers(cluster), cluster.problems(cluster.db)) == (["c"], "")
+
+
+def test_only_a_few_of_many_nodes_try(cluster):
+    for name in "defgh":
+        node = cluster.node("b")
+        cluster.put_node(replace(node, id=name, description=replace(node.description, hostname=name)))
+    back_up(cluster)
+    for _ in range(MOST_READERS):
+        cluster.respond(Job.CHECK_BACKUP, **MISSING)
+    assert (readers(cluster), state(cluster)) == ([], BackupState.UNREADABLE)
+
+
+def test_worker_that_cannot_run_the_service_does_not_get_the_secret(cluster):
+    constrain(cluster, "node.id==a")
+    cluster.change_node("c", role=Role.MANAGER)
+    back_up(cluster)
+    assert readers(cluster) == ["c"]
+    cluster.respond(Job.CHECK_BACKUP, **MISSING)
+    assert (readers(cluster), state(cluster)) == ([], BackupState.UNREADABLE)
+
+
+def test_backup_stays_unchecked_until_a_node_is_updated(cluster):
+    features = cluster.node("c").description.volume_features
+    for node_id in "abc":
+        set_features(cluster, node_id, HOMES, RSYNC, RESTIC)
+    back_up(cluster)
+    assert (readers(cluster), state(cluster), cluster.problems(cluster.db)) == ([], BackupState.UNCHECKED, "")
+    set_features(cluster, "c", *features)
+    cluster.wait(31)
+    assert readers(cluster) == ["c"]
+
+
+def test_backup_of_an_earlier_version_is_checked_when_all_managers_are_updated(cluster):
+    cluster.set_cluster(level=5)
+    back_up(cluster)
+    assert (readers(cluster), cluster.volume().backup_check) == ([], BackupCheck())
+    cluster.set_cluster(level=6)
+    assert readers(cluster) == ["b"]

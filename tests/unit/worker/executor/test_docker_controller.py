@@ -1,0 +1,105 @@
+"""A controller whose engine refuses requests."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from core.ids import new_id
+from core.model import ContainerStatus, Task, TaskState, TaskStatus
+from worker.engine.calls import EngineError
+from worker.executor.containers import Container, StartError
+from worker.executor.controller import ContainerController, Shared
+from worker.executor.docker.containers import DockerContainers
+from worker.executor.files import TaskFiles
+from worker.executor.machine import next_step, succeeded
+from worker.executor.secrets_and_configs import SecretsAndConfigs
+from worker.network import NoNetworks
+from worker.task_errors import ExitError
+
+LOOP = asyncio.SelectorEventLoop
+
+
+@pytest.fixture
+def files(tmp_path: Path) -> Iterator[TaskFiles]:
+    task_files = TaskFiles(tmp_path, SecretsAndConfigs())
+    yield task_files
+    task_files.close()
+
+
+def controller_of(container: Container, files: TaskFiles, **calls: AsyncMock) -> ContainerController:
+    containers = DockerContainers(Mock(**calls), "c", "n")
+    containers.find = AsyncMock(return_value=container)
+    shared = Shared(
+        backend=Mock(containers=containers),
+        pulls=Mock(),
+        files=files,
+        networks=NoNetworks(),
+        slots=asyncio.Semaphore(1),
+        node_id="n",
+    )
+    return ContainerController(shared, Task(id=new_id()))
+
+
+def refusing(status: int, message: str) -> AsyncMock:
+    return AsyncMock(side_effect=EngineError(status, message))
+
+
+@pytest.mark.parametrize(
+    ("refused", "message"), [("start", "starting container failed: no room"), ("inspect", "no room")]
+)
+async def test_error_mentions_the_start_only_if_the_start_failed(refused: str, message: str, files: TaskFiles) -> None:
+    calls = {"start": AsyncMock(), "inspect": AsyncMock(), refused: refusing(500, "no room")}
+    container = Container("c1")
+    with pytest.raises(StartError if refused == "start" else EngineError) as caught:
+        await controller_of(container, files, **calls).start()
+    assert str(caught.value) == message
+    assert container.started is (refused == "inspect")
+
+
+@pytest.mark.parametrize(
+    ("inspect", "status"),
+    [
+        (AsyncMock(return_value={"State": {"ExitCode": 127}}), ContainerStatus(container_id="c1", exit_code=127)),
+        (refusing(404, "no such container"), None),
+    ],
+)
+async def test_failed_start_reports_the_exit_code_if_the_container_still_exists(
+    inspect: AsyncMock, status: ContainerStatus | None, files: TaskFiles
+) -> None:
+    controller = controller_of(Container("c1"), files, start=refusing(400, "no such file"), inspect=inspect)
+    with pytest.raises(StartError, match="starting container failed: no such file"):
+        await controller.start()
+    assert controller.observed.container == status
+
+
+async def test_status_names_a_restart_of_the_host(files: TaskFiles) -> None:
+    reason = "its host lost power or was restarted"
+    killed, stopped = (Container("c1", started=True, ended_with_host=True) for _ in range(2))
+    killed.end(255)
+    with pytest.raises(ExitError) as caught:
+        await controller_of(killed, files).wait()
+    assert str(caught.value) == f"task: non-zero exit (255): {reason}"
+    stopped.end(0)
+    controller = controller_of(stopped, files)
+    await controller.wait()
+    step = next_step(TaskState.RUNNING, TaskState.RUNNING, released=True)
+    assert succeeded(TaskStatus(), step, controller.observed, now=1).err == reason
+    starting = next_step(TaskState.STARTING, TaskState.RUNNING, released=True)
+    # The status RUNNING with an error would mean that the health check had failed.
+    assert not succeeded(TaskStatus(), starting, controller.observed, now=1).err
+
+
+async def test_may_run_is_true_until_the_container_has_stopped(files: TaskFiles) -> None:
+    container = Container("c1", started=True)
+    may_run = []
+
+    async def stop(container_id: str) -> None:
+        may_run.append(container.may_run)
+        container.end(0)
+
+    await controller_of(container, files, stop=stop).shutdown()
+    assert may_run == [True]
+    assert not container.may_run

@@ -1,0 +1,1 @@
+"""Applies the state that the leader sends beside tasks, and reports the results."""

@@ -1,0 +1,40 @@
+"""Applies the newest ingress state (the routes of published ports) on this node, and acknowledges it to the leader."""
+
+import asyncio
+from collections.abc import Callable
+
+from core.logs import logger
+from core.model import IngressAck, IngressState, PublishedPorts
+from worker.tasks.task_manager import RETRY_DELAY
+
+log = logger("worker.published")
+
+
+class PortsFollower:
+    """Applies one ingress state at a time. The last state stays applied while no manager is connected."""
+
+    def __init__(self, ports: PublishedPorts) -> None:
+        self._ports = ports
+        self._newest: tuple[IngressState, Callable[[IngressAck], None]] | None = None
+        self._wake = asyncio.Event()
+
+    def offer(self, state: IngressState, on_ack: Callable[[IngressAck], None]) -> None:
+        """Apply `state` next, then call `on_ack` on the event loop. Earlier states that still wait are skipped."""
+        self._newest = (state, on_ack)
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Apply the offered states until cancelled."""
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            assert self._newest is not None
+            state, on_ack = self._newest
+            try:
+                ack = await self._ports.apply(state)
+            except Exception:
+                log.exception("published ports not applied; retrying", version=state.version)
+                await asyncio.sleep(RETRY_DELAY)
+                self._wake.set()
+            else:
+                on_ack(ack)

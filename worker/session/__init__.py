@@ -1,0 +1,1 @@
+"""The agent's sessions with the managers."""

@@ -1,0 +1,373 @@
+"""The agent's session with the leader: a gRPC stream, which ends at its first error."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Protocol
+
+import grpc
+
+from core import codec
+from core.clock import SECOND
+from core.errors import DeadlineExceeded, FailedPrecondition, Unavailable
+from core.logs import logger
+from core.model import (
+    Config,
+    ImageOrder,
+    ImageOrders,
+    IngressAck,
+    IngressChange,
+    IngressState,
+    NetworkAck,
+    NetworkUpdate,
+    NodeImages,
+    NodeVolumes,
+    Secret,
+    SecretOrConfig,
+    SecretOrConfigKey,
+    Task,
+    VolumeOrders,
+)
+from core.model.routing import RouterAck, RouterChange, RouterTraffic
+from core.timing import AgentTiming
+from core.transport.batching import batch, unbatch
+from core.transport.rpc import error_of
+from proto import dispatcher_pb2 as pb
+from proto.streams_pb2 import StreamInvitation
+from worker.executor import Controller
+from worker.feeds.networks import joined
+from worker.link import Dispatcher
+from worker.session.logs import LogPublisher
+from worker.tasks.reporter import Reporter, do_nothing
+
+log = logger("worker.session")
+
+
+class Handler(Protocol):
+    """The `on_` methods must not block the event loop."""
+
+    def on_welcome(self, term: int) -> None: ...
+    def on_info(self, info: pb.SessionInfo, timing: AgentTiming) -> None: ...
+    def on_secrets_and_configs(
+        self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]
+    ) -> None:
+        """Secrets and configs arrive before the tasks that use them.
+
+        If `complete` is true, `items` contains all secrets and configs of the node.
+        """
+        ...
+
+    def on_complete(self, tasks: list[Task], running: Sequence[pb.RunningTask]) -> None:
+        """Replace the node's tasks with `tasks` and those listed in `running`.
+
+        Raises FailedPrecondition if the node lacks the current version of a listed task.
+        """
+        ...
+
+    def on_incremental(self, tasks: list[Task], removed: list[str]) -> None: ...
+    def on_connected(self, task_ids: list[str]) -> None:
+        """These tasks may start now, because the other nodes have received the tasks' addresses."""
+        ...
+
+    def on_draining(self, task_ids: list[str]) -> None:
+        """These tasks must stop, but routers may still wait for their responses."""
+        ...
+
+    def on_released(self, task_ids: list[str]) -> None:
+        """These tasks may stop now, because no node sends them new connections."""
+        ...
+
+    def on_ingress(self, state: IngressState) -> None:
+        """Managers with an older version send the whole state instead of changes."""
+        ...
+
+    def on_ingress_change(self, change: IngressChange) -> None: ...
+    def on_networks(self, update: NetworkUpdate) -> None: ...
+    def on_router(self, change: RouterChange) -> None: ...
+    def on_volumes(self, orders: VolumeOrders) -> None: ...
+    def on_images(self, orders: ImageOrders) -> None:
+        """`orders` is always complete."""
+        ...
+
+    def on_invitation(self, invitation: StreamInvitation) -> None: ...
+    async def controller(self, task_id: str) -> Controller | None: ...
+
+
+class Session:
+    def __init__(self, dispatcher: Dispatcher, handler: Handler, reporter: Reporter, timing: AgentTiming) -> None:
+        self._dispatcher = dispatcher
+        self._handler = handler
+        self._reporter = reporter
+        self._call = dispatcher.Session()
+        self._ended = False
+        self._end_timer: asyncio.TimerHandle | None = None
+        self._logs: LogPublisher | None = None
+        self._accepts_following = False
+        self._wake = asyncio.Event()
+        self._heartbeat_due = False
+        self._timing = timing
+        self._ack: IngressAck | None = None
+        self._network_ack: NetworkAck | None = None
+        self._router_ack: RouterAck | None = None
+        self._take_traffic: Callable[[], RouterTraffic] | None = None
+        self._certificate: pb.HeldCertificate | None = None
+        self._volumes: NodeVolumes | None = None
+        self._sent_volumes: NodeVolumes | None = None
+        self._image_orders: dict[str, ImageOrder] = {}
+        self._images = self._sent_images = NodeImages()
+        self._report_age = 0.0
+        self._report_repetitions = 0
+        self._parts: list[pb.Assignments] = []
+        self._network_parts: list[NetworkUpdate] = []
+        self._applied: int | None = None
+        """The sequence number of the last `Assignments` that were applied; None before the first."""
+
+    async def run(self, registration: pb.Register, connect_timeout: float) -> None:
+        """Handle messages until `end` is called.
+
+        Raises DeadlineExceeded if the connection is not open within `connect_timeout` seconds, or the manager does not
+        store the registration in time. Raises another error of core.errors if the session breaks.
+        """
+        writer: asyncio.Task[None] | None = None
+        registration_timeout = self._timing.registration_timeout
+        limit = registration_timeout if self._dispatcher.is_open else connect_timeout
+        self._reporter.on_pending = self._wake.set
+        try:
+            async with asyncio.timeout(limit):
+                await self._call.write(pb.AgentMessage(register=registration))
+            limit = registration_timeout
+            async with asyncio.timeout(limit):
+                first = await self._receive()
+            self._welcome(first)
+            writer = asyncio.create_task(self._write())
+            for message in first.following:
+                self._handle(message)
+            while True:
+                for message in unbatch(await self._receive()):
+                    self._handle(message)
+        except TimeoutError as error:
+            raise DeadlineExceeded(f"the manager did not answer within {limit:g} s") from error
+        except grpc.aio.AioRpcError as error:
+            raise error_of(error) from error
+        except asyncio.CancelledError:  # grpc.aio also raises this after `self._call.cancel()`
+            if is_cancelled():
+                raise
+            if not self._ended:
+                raise Unavailable("the session broke") from None
+        finally:
+            self._reporter.on_pending = do_nothing
+            if self._end_timer is not None:
+                self._end_timer.cancel()
+            self._call.cancel()
+            try:
+                if writer is not None:
+                    writer.cancel()
+                    await asyncio.wait([writer])
+            finally:
+                if self._logs is not None:
+                    await self._logs.close()
+
+    def end(self) -> None:
+        self._ended = True
+        self._call.cancel()
+
+    def end_within(self, seconds: float) -> None:
+        """End the session after this time. Further calls have no effect."""
+        if self._end_timer is None:
+            self._end_timer = asyncio.get_running_loop().call_later(seconds, self.end)
+
+    def acknowledge(self, ack: IngressAck) -> None:
+        self._ack = ack
+        self._wake.set()
+
+    def acknowledge_networks(self, ack: NetworkAck) -> None:
+        self._network_ack = ack
+        self._wake.set()
+
+    def acknowledge_router(self, ack: RouterAck) -> None:
+        self._router_ack = ack
+        self._wake.set()
+
+    def report_traffic(self, take: Callable[[], RouterTraffic]) -> None:
+        self._take_traffic = take
+        self._wake.set()
+
+    def report_volumes(self, report: NodeVolumes) -> None:
+        """Send the report, unless it equals the last one of this session."""
+        self._volumes = report if report != self._sent_volumes else None
+        self._wake.set()
+
+    def report_images(self, report: NodeImages) -> None:
+        """Send the report, unless it equals the last one of this session."""
+        self._images = report
+        self._wake.set()
+
+    def send_certificate(self, certificate: pb.HeldCertificate) -> None:
+        self._certificate = certificate
+        self._wake.set()
+
+    async def _receive(self) -> pb.DispatcherMessage:
+        message = await self._call.read()
+        if not isinstance(message, pb.DispatcherMessage):
+            raise Unavailable("the manager closed the session")
+        return message
+
+    def _welcome(self, message: pb.DispatcherMessage) -> None:
+        if message.WhichOneof("body") != "welcome":
+            raise FailedPrecondition("the manager did not accept the session in its first message")
+        self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
+        self._accepts_following = message.welcome.accepts_following
+        self._handler.on_welcome(message.welcome.term)
+        self._handle_info(message.welcome.info)
+
+    def _handle(self, message: pb.DispatcherMessage) -> None:
+        match message.WhichOneof("body"):
+            case "info":
+                self._handle_info(message.info)
+            case "assignments":
+                self._assign(message.assignments)
+            case "status_ack":
+                self._report_repetitions = 0
+                self._reporter.acked(message.status_ack.sequence)
+            case "ingress":
+                self._handler.on_ingress(codec.decode(IngressState, message.ingress))
+            case "ingress_change":
+                self._handler.on_ingress_change(codec.decode(IngressChange, message.ingress_change))
+            case "networks":
+                self._update_networks(codec.load(NetworkUpdate, message.networks))
+            case "router_change":
+                self._handler.on_router(codec.decode(RouterChange, message.router_change))
+            case "volumes":
+                self._handler.on_volumes(codec.decode(VolumeOrders, message.volumes))
+            case "images":
+                self._update_images(codec.decode(ImageOrders, message.images))
+            case "logs":
+                assert self._logs is not None
+                self._logs.handle(message.logs)
+            case "invitation":
+                self._handler.on_invitation(message.invitation)
+            case other:
+                log.warning("message of an unknown type ignored", body=other)
+
+    def _handle_info(self, info: pb.SessionInfo) -> None:
+        period = info.heartbeat_period / SECOND if info.heartbeat_period > 0 else self._timing.heartbeat_period
+        self._timing = AgentTiming(period, info.reconnection_spread / SECOND)
+        self._handler.on_info(info, self._timing)
+
+    def _assign(self, assignments: pb.Assignments) -> None:
+        """Apply assignments when their last part has arrived. Earlier parts have only secrets and configs."""
+        self._parts.append(assignments)
+        if assignments.more:
+            return
+        parts, self._parts = self._parts, []
+        complete = assignments.kind == pb.Assignments.COMPLETE
+        if not complete and assignments.applies_to != self._applied:
+            raise FailedPrecondition(
+                f"assignments were lost between number {self._applied} and number {assignments.applies_to}"
+            )
+        self._handler.on_secrets_and_configs(
+            complete, _secrets_and_configs(parts), _removed_secrets_and_configs(assignments)
+        )
+        tasks = codec.unpack_tasks(assignments.tasks)
+        if complete:
+            self._handler.on_complete(tasks, assignments.running)
+        else:
+            self._handler.on_incremental(tasks, list(assignments.removed))
+        self._applied = assignments.results_in
+        self._handler.on_connected(list(assignments.connected))
+        self._handler.on_draining(list(assignments.draining))
+        self._handler.on_released(list(assignments.released))
+
+    def _update_networks(self, part: NetworkUpdate) -> None:
+        self._network_parts.append(part)
+        if part.more:
+            return
+        parts, self._network_parts = self._network_parts, []
+        self._handler.on_networks(joined(parts))
+
+    def _update_images(self, changes: ImageOrders) -> None:
+        for image_id in changes.removed:
+            self._image_orders.pop(image_id, None)
+        self._image_orders |= {order.image_id: order for order in changes.orders}
+        self._handler.on_images(replace(changes, complete=True, orders=tuple(self._image_orders.values()), removed=()))
+
+    async def _write(self) -> None:
+        """Send messages until cancelled.
+
+        After the registration, only this method may write: grpc.aio hangs if two asyncio tasks write at the same time.
+        """
+        self._timer = asyncio.get_running_loop().call_later(self._timing.heartbeat_period, self._tick)
+        try:
+            while True:
+                await self._wake.wait()
+                self._wake.clear()
+                messages = self._next_messages()
+                for message in batch(messages) if self._accepts_following else messages:
+                    await self._call.write(message)
+        except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
+            log.debug("the stream has ended", error=str(error))
+        except Exception:
+            log.exception("cannot send a message to the manager")
+            self._call.cancel()
+        finally:
+            self._timer.cancel()
+
+    def _next_messages(self) -> Iterator[pb.AgentMessage]:
+        if self._heartbeat_due:
+            self._heartbeat_due = False
+            self._timer = asyncio.get_running_loop().call_later(self._timing.heartbeat_period, self._tick)
+            yield pb.AgentMessage(heartbeat=pb.Heartbeat())
+        if self._ack is not None:
+            ack, self._ack = self._ack, None
+            yield pb.AgentMessage(ingress_ack=codec.encode(ack))
+        if self._network_ack is not None:
+            network_ack, self._network_ack = self._network_ack, None
+            yield pb.AgentMessage(network_ack=codec.encode(network_ack))
+        if self._router_ack is not None:
+            router_ack, self._router_ack = self._router_ack, None
+            yield pb.AgentMessage(router_ack=codec.encode(router_ack))
+        if self._take_traffic is not None:
+            take, self._take_traffic = self._take_traffic, None
+            yield pb.AgentMessage(router_traffic=codec.encode(take()))
+        if self._certificate is not None:
+            certificate, self._certificate = self._certificate, None
+            yield pb.AgentMessage(certificate=certificate)
+        while self._volumes is not None:  # the leader must learn of a missing volume before its task fails
+            self._sent_volumes, self._volumes = self._volumes, None
+            yield pb.AgentMessage(volumes=codec.encode(self._sent_volumes))
+        if self._images != self._sent_images:
+            self._sent_images = self._images
+            yield pb.AgentMessage(images=codec.encode(self._sent_images))
+        if self._applied is not None and (report := self._reporter.take()) is not None:
+            self._report_age = 0.0
+            yield pb.AgentMessage(status=report)
+
+    def _tick(self) -> None:
+        self._heartbeat_due = True
+        self._report_age += self._timing.heartbeat_period
+        if self._reporter.awaits_ack and self._report_age >= self._timing.report_timeout(self._report_repetitions):
+            self._report_repetitions += 1
+            self._reporter.retry()
+        self._wake.set()
+
+
+def _secrets_and_configs(parts: Iterable[pb.Assignments]) -> list[SecretOrConfig]:
+    found: list[SecretOrConfig] = []
+    for part in parts:
+        found += [codec.decode(Secret, secret) for secret in part.secrets]
+        found += [codec.decode(Config, config) for config in part.configs]
+    return found
+
+
+def _removed_secrets_and_configs(assignments: pb.Assignments) -> list[SecretOrConfigKey]:
+    secrets: list[SecretOrConfigKey] = [(Secret, secret_id) for secret_id in assignments.removed_secrets]
+    return [*secrets, *((Config, config_id) for config_id in assignments.removed_configs)]
+
+
+def is_cancelled() -> bool:
+    """Return whether this asyncio task was cancelled.
+
+    gRPC can catch the cancellation and end only the call. The task must then end itself.
+    """
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0

@@ -1,0 +1,1 @@
+"""Runs the node's tasks, and keeps their statuses until the leader has stored them."""

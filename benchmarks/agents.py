@@ -20,8 +20,8 @@ from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import issue
-from tests.support.fake_executor import FakeExecutor
-from tests.support.no_published_ports import NoPublishedPorts
+from tests.support.fakes.fake_executor import FakeExecutor
+from tests.support.fakes.no_published_ports import NoPublishedPorts
 from worker.agent import Agent
 from worker.database import MemoryDatabase
 from worker.link import Connect

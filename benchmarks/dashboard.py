@@ -112,7 +112,7 @@ async def measure(folder: Path) -> dict[str, list[float]]:
     """Return the CPU use of the daemon and, if it runs, of the dashboard."""
     path, found = folder / "pyswarm.sock", {}
     flags = ("--state-dir", str(folder / "state"), "--socket", str(path), "--metrics-addr", "")
-    daemon_command = ("-m", "tests.support.engineless_daemon", "m1", "daemon", *flags)
+    daemon_command = ("-m", "tests.support.processes.engineless_daemon", "m1", "daemon", *flags)
     with running(*daemon_command, stderr=subprocess.DEVNULL) as manager:
         await eventually("the daemon runs", path.exists)
         daemon = Daemon(str(path))

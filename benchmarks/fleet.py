@@ -44,7 +44,7 @@ from manager.dispatcher import DispatcherServicer
 from manager.server.config import Bootstrap, ManagerConfig
 from manager.server.manager import Manager
 from manager.state.store import Commit
-from tests.support.direct import connect_directly
+from tests.support.memory.direct import connect_directly
 
 PORT = 24377
 IDLE_SECONDS = 20.0

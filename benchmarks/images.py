@@ -33,8 +33,8 @@ from pathlib import Path
 
 from benchmarks.report import publish, report_progress, summary
 from pyswarm.tools.dev import Host
-from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, accepts, end, fetch, new_hosts
-from tests.support.ssh import Laptop
+from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, accepts, end, fetch, new_hosts
+from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
 MEGABYTE = 1_000_000

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from functools import partial
 
 from benchmarks.report import publish, summary
-from tests.support.databases import DATA, IMAGE, PASSWORD, Database, load_postgres
-from tests.support.handovers import deploy_database, migrate
-from tests.support.swarm import Swarm, both_clusters
+from tests.support.lab.databases import DATA, IMAGE, PASSWORD, Database, load_postgres
+from tests.support.lab.handovers import deploy_database, migrate
+from tests.support.lab.swarm import Swarm, both_clusters
 
 PLAIN_PORT = 5400
 

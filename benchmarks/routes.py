@@ -28,8 +28,8 @@ from core.model.routes import Route
 from core.settings.routes import ROUTER_NAME, route_labels
 from tests.clients.run import TRAEFIK, install_from_conda
 from tests.clients.traefik_image import IMAGE, import_traefik
-from tests.support.lab import CONFIG, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.pebble import Pebble, run_pebble, server_certificate
+from tests.support.lab.cluster import CONFIG, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.servers.pebble import Pebble, run_pebble, server_certificate
 
 HOST = "bench.test"
 PORTS = {"by hand": 8001, "route": 443, "traefik": 8002, "direct": 8000}

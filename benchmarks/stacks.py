@@ -25,7 +25,7 @@ from core.interpreter import tune_interpreter
 from core.logs import configure
 from manager.server.manager import Manager
 from pyswarm.cli.stack.plan import CHANGES
-from tests.support.fake_engine import FakeEngine
+from tests.support.fakes.fake_engine import FakeEngine
 
 COMMANDS = {"pyswarm": [sys.executable, "-m", "pyswarm"], "docker": ["docker"]}
 DEPLOY = ("deploy", "--detach=true", "-c", "stack.yml", "bench")

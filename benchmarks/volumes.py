@@ -20,9 +20,9 @@ from contextlib import contextmanager, nullcontext
 
 from benchmarks.report import publish, report_progress, summary
 from pyswarm.tools.dev import Host
-from tests.support.databases import PASSWORD, Database, create_postgres, postgres_cluster
-from tests.support.lab import Cluster
-from tests.support.moves import catch, data_folder, inspect, limited, wait_for_end
+from tests.support.lab.cluster import Cluster
+from tests.support.lab.databases import PASSWORD, Database, create_postgres, postgres_cluster
+from tests.support.lab.moves import catch, data_folder, inspect, limited, wait_for_end
 from tests.support.waiting import wait_for
 
 NAME, PORT = "data", 5432

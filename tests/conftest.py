@@ -28,7 +28,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if call.excinfo is not None:
         signal.setitimer(signal.ITIMER_REAL, 0)
         if item.get_closest_marker("lab") and os.geteuid() == 0:
-            from tests.support.lab import CONFIG
+            from tests.support.lab.cluster import CONFIG
 
             for log in sorted(CONFIG.root.glob("*/log/pyswarm.log")):
                 lines = log.read_text(errors="replace").splitlines()[-_LOG_LINES:]

@@ -7,14 +7,12 @@ from pathlib import Path
 import pytest
 
 QUICK_FOLDERS = ("tests/unit/", "tests/property/", "tests/sim/")
-NIGHTLY_FOLDERS = ("tests/acceptance/", "tests/compose/")
 MARKS = {
     "lab": "needs root, for real engines or for hosts in network namespaces",
     "root": "needs root for another reason",
     "programs": "needs the named programs, which a minimal Linux system lacks",
     "slow": "takes too long for the quick tier",
     "nightly": "takes too long for the merge tier",
-    "merge": "is in the merge tier although its folder is nightly, because it covers a feature's main path",
 }
 
 
@@ -52,6 +50,6 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 def _tier(item: pytest.Item) -> str:
     marks = {mark.name for mark in item.iter_markers()} & MARKS.keys()
-    if "merge" not in marks and ("nightly" in marks or item.nodeid.startswith(NIGHTLY_FOLDERS)):
+    if "nightly" in marks:
         return "nightly"
     return "quick" if item.nodeid.startswith(QUICK_FOLDERS) and not marks else "merge"

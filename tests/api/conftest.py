@@ -7,12 +7,12 @@ import pytest
 
 from core.clock import SECOND
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.api_server import serve
-from tests.support.docker_cli import DockerCli
-from tests.support.fake_engine import FakeEngine
-from tests.support.fake_node import FakeNode, FolderImages
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_engine import FakeEngine
+from tests.support.fakes.fake_node import FakeNode, FolderImages
+from tests.support.memory.memory_cluster import START, MemoryCluster
+from tests.support.servers.api_server import serve
 
 
 @pytest.fixture

@@ -6,9 +6,9 @@ import pytest
 
 from core.model import AttachedContainer
 from pyswarm.daemon.node_api import ATTACHMENT_LABEL, DNS_LABEL, InitRequest
-from tests.support.attaching import GATEWAY
-from tests.support.docker_cli import DockerCli
-from tests.support.fake_engine import FakeEngine
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.fakes.attaching import GATEWAY
+from tests.support.fakes.fake_engine import FakeEngine
 from worker.executor.labels import TASK_LABEL
 from worker.network.engine import LABEL
 from worker.network.state import KnownNetwork, NetworkSettings

@@ -30,9 +30,9 @@ from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.texts.findings import findings_of, lines_of
 from pyswarm.dashboard.views.pages import read_page, reads_for, view_of
 from pyswarm.dashboard.views.parts import Context
-from tests.support import dashboard_data
-from tests.support.breakage import NAME, Breakage
-from tests.support.memory_cluster import DESCRIPTION
+from tests.support.data import dashboard_data
+from tests.support.memory.breakage import NAME, Breakage
+from tests.support.memory.memory_cluster import DESCRIPTION
 
 Json = Any
 Break = Callable[[Breakage], Awaitable[None]]

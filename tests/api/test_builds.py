@@ -13,11 +13,11 @@ import pytest
 
 from core.docker.images import is_cluster_image
 from core.model import Image, Platform
-from tests.support.engine import engine
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import COMMAND, PyswarmCli
-from tests.support.registry import ADDRESS, PASSWORD, USER, registry
+from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
+from tests.support.servers.engine import engine
+from tests.support.servers.registry import ADDRESS, PASSWORD, USER, registry
 from tests.support.waiting import eventually
 
 __all__ = ["engine"]

@@ -11,9 +11,9 @@ import pytest
 from core.levels import LEVEL
 from core.model import Service, Task, TaskState, TaskStatus
 from manager.state.store import Transaction
-from tests.support.docker_cli import DockerCli, Result
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli, Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 from tests.support.waiting import eventually
 
 CREATE = ("service", "create", "--detach", "--no-resolve-image", "--name=web", "--replicas=2")

@@ -13,10 +13,10 @@ import aiohttp
 import pytest
 
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.docker_cli import DockerCli, Result
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli, Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
 
 NOUNS = ["secret", "config"]
 BASE = "http://docker/v1.44"

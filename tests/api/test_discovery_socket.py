@@ -9,7 +9,7 @@ import pytest
 from pyswarm.daemon.api.app import make_discovery_app
 from pyswarm.daemon.api.endpoints import NOUNS, ROUTES
 from pyswarm.daemon.http.server import Server
-from tests.support.docker_cli import DockerCli
+from tests.support.commands.docker_cli import DockerCli
 
 HIDDEN = "confidential"
 FLAGS = (

@@ -6,10 +6,10 @@ import pytest
 
 from core.errors import Unavailable
 from core.model import Availability, LogLine, RestartCondition, RestartPolicy, Role
-from tests.support.docker_cli import DockerCli
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import START, MemoryCluster
 
 
 @pytest.fixture

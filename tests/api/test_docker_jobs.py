@@ -6,10 +6,10 @@ Ids in test names refer to docs/swarm-behaviour.md.
 import pytest
 
 from core.model import TaskState
-from tests.support.docker_cli import DockerCli
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
 
 REPLICATED = ("--mode", "replicated-job", "--replicas", "4", "--max-concurrent", "2")
 

@@ -7,8 +7,8 @@ from base64 import b64decode
 import pytest
 
 from tests.api.replay import read_transcript
-from tests.support.docker_cli import DockerCli, Result
-from tests.support.fake_node import FakeNode
+from tests.support.commands.docker_cli import DockerCli, Result
+from tests.support.fakes.fake_node import FakeNode
 
 _ID = re.compile(r"\b[a-z0-9]{25}\b")
 _REPLACEMENTS = [

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
 
 ZIPPED = gzip.compress(b"a tar archive")
 

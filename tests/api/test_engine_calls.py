@@ -14,8 +14,8 @@ from core.model import ContainerStatus
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_engine import FakeEngine
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_engine import FakeEngine
 from tests.support.waiting import eventually
 
 BASE = "http://docker/v1.44"

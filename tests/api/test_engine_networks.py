@@ -3,8 +3,8 @@
 import json
 
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.engine import engine
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.servers.engine import engine
 
 __all__ = ["engine"]
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.docker_cli import DockerCli, Result
-from tests.support.engine import PrivateEngine, engine
+from tests.support.commands.docker_cli import DockerCli, Result
+from tests.support.servers.engine import PrivateEngine, engine
 from worker.engine_calls.compatibility import number
 
 __all__ = ["engine"]

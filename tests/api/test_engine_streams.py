@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from tests.support.engine import engine
+from tests.support.servers.engine import engine
 
 __all__ = ["engine"]
 

@@ -12,9 +12,9 @@ import pytest
 from core.clock import SECOND
 from core.model import Availability, Config, ConfigSpec, NodeState, NodeStatus, PortError, Secret, SecretSpec
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import START
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import START
 from tests.support.waiting import eventually
 
 BASE = "http://docker/v1.44/events"

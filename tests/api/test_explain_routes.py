@@ -6,8 +6,8 @@ from core.model import UpdateState, UpdateStatus
 from core.settings.labels import STACK
 from manager.orchestrator.update_status import CANARY_FAILED
 from manager.routing.settings import change_router
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 CREATE = ("service", "create", "-d", "--no-resolve-image", "--name=web", f"--label={STACK}=shop", "--route=a.test:80")
 

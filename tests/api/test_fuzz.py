@@ -24,8 +24,8 @@ from core.limits import MAX_REPLICAS
 from pyswarm.daemon.api.endpoints import NOUNS, ROUTER
 from pyswarm.daemon.node_api import InitRequest
 from tests.api.test_unknown_keys import CLUSTER, INIT, JOIN, NODE, SERVICE
-from tests.support.api_server import serve
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.servers.api_server import serve
 from tests.unit.daemon.wire.specs import ANY_JSON, ANY_TEXT, HOSTILE, damaged, every_damage
 
 BASE = "http://docker/v1.44"

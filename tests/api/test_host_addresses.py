@@ -7,9 +7,9 @@ import pytest
 
 from core.model import Endpoint, NodeDescription
 from manager.state.store import Transaction
-from tests.support.docker_cli import DockerCli
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 BOTH = ["127.0.0.1:5432/tcp", "[::1]:5432/tcp"]
 

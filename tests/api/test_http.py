@@ -13,7 +13,7 @@ from core.model import Role
 from pyswarm.daemon.api.endpoints import NOUNS, ROUTER
 from pyswarm.daemon.http.request import MAX_BODY
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"
 SPEC = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}

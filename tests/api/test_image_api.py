@@ -14,8 +14,8 @@ from core.docker import oci
 from core.docker.images import MAX_BLOB, MIN_AGE, engine_name, reference_of
 from core.model import Image, NodeState, NodeStatus, Role
 from pyswarm.daemon.api import image_push
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pushes import BLOBS, IMAGES, build_from, build_of, index_of, missing_blobs, push, try_push
+from tests.support.data.pushes import BLOBS, IMAGES, build_from, build_of, index_of, missing_blobs, push, try_push
+from tests.support.memory.memory_cluster import MemoryCluster
 from tests.support.waiting import eventually
 
 BASE = b"base" * 1000

@@ -11,10 +11,10 @@ from core.docker import oci
 from core.model import Image
 from manager.images.holders import copies_of
 from manager.state.backup import sealed
-from tests.support.api_server import serve
-from tests.support.local_nodes import LocalNode, local_nodes
-from tests.support.pushes import build_of, missing_blobs, push
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.data.pushes import build_of, missing_blobs, push
+from tests.support.servers.api_server import serve
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
 BASE = bytes(range(256)) * 1000

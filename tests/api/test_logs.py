@@ -10,8 +10,8 @@ from core.model import ContainerSpec, LogLine, ServiceSpec, TaskSpec
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"
 

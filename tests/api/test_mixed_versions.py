@@ -9,7 +9,16 @@ import pytest
 
 from pyswarm.client.errors import ApiError
 from tests.support.ports import free_port
-from tests.support.versions import PROJECT, RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASES, Daemon, Release, unpack
+from tests.support.servers.versions import (
+    PROJECT,
+    RELEASE_0_1,
+    RELEASE_0_2,
+    RELEASE_0_3,
+    RELEASES,
+    Daemon,
+    Release,
+    unpack,
+)
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.timeout(900)

@@ -7,8 +7,8 @@ import pytest
 
 from core.model import LogDriver
 from manager.state.store import Transaction
-from tests.support.memory_cluster import MemoryCluster, make_native
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster, make_native
 
 CREATE = ("service", "create", "--detach", "--no-resolve-image")
 

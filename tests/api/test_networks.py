@@ -9,9 +9,9 @@ from core.errors import NotLeader
 from core.model import NetworkPeer, NetworkReference, NetworkService, NetworkSettings, Subnet
 from pyswarm.daemon.node_api import InitRequest, JoinRequest
 from pyswarm.daemon.proxy import engine_networks
-from tests.support.docker_cli import DockerCli
-from tests.support.fake_engine import FakeEngine
-from tests.support.memory_cluster import START, MemoryCluster
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.fakes.fake_engine import FakeEngine
+from tests.support.memory.memory_cluster import START, MemoryCluster
 from worker.network.engine import LABEL
 from worker.network.state import KnownNetwork
 

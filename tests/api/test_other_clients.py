@@ -21,7 +21,7 @@ from docker.types import (
 from core.model import LogLine, MountType, Role, UpdateOrder
 from core.model import ServiceMode as Mode
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
 from tests.support.waiting import eventually
 
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.engine import engine as private_engine
-from tests.support.fake_node import FakeNode
-from tests.support.remote_node import remote_node
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.servers.engine import engine as private_engine
+from tests.support.servers.remote_node import remote_node
 
 __all__ = ["private_engine"]
 

@@ -1,9 +1,9 @@
 """Fields that only pyswarm has survive updates by Docker's command, and pyswarm's command can remove them."""
 
 from core.model import Mount
-from tests.support.docker_cli import DockerCli
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 
 def mounts(cluster: MemoryCluster) -> dict[str, Mount]:

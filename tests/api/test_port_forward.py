@@ -20,11 +20,11 @@ from identity.channels import SERVER_OPTIONS
 from manager.streams.node_streams import Streams
 from proto.streams_pb2 import PortConnection, StreamInvitation
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
-from tests.support.certificates import Issuer
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
+from tests.support.commands.pyswarm_cli import PyswarmCli, Terminal
+from tests.support.data.certificates import Issuer
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
 from tests.support.ports import free_port
-from tests.support.pyswarm_cli import PyswarmCli, Terminal
 from tests.support.waiting import eventually
 from worker.executor.machine import Observed
 from worker.streams import StreamServer, connect_port

@@ -5,7 +5,7 @@ import pytest
 from core.model import AcmeSettings, Service
 from core.settings.acme import LETS_ENCRYPT_TERMS, has_consent
 from manager.routing.settings import router_of
-from tests.support.pebble import server_certificate
+from tests.support.servers.pebble import server_certificate
 from tests.support.waiting import eventually
 
 PRIVATE = "https://ca.example.com/dir"

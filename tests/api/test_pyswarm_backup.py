@@ -10,7 +10,7 @@ import pytest
 from core.errors import Unavailable
 from manager.state.backup import sealed
 from pyswarm.daemon.api.handlers.backup import HEADER
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
 
 PASSPHRASE = "correct horse battery staple"
 SCRYPT_N = sealed._SCRYPT_N

@@ -16,9 +16,9 @@ from manager.routing.certificates.internal import InternalIssuer
 from manager.routing.certificates.issuing import IssuingLoop
 from manager.streams.watch import Selector
 from pyswarm.daemon.metrics.routes import certificate_metrics
-from tests.support.memory_cluster import HOUR, START, MemoryCluster
-from tests.support.own_certificates import OwnAuthority
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.data.own_certificates import OwnAuthority
+from tests.support.memory.memory_cluster import HOUR, START, MemoryCluster
 from tests.support.waiting import eventually
 
 AUTHORITY = OwnAuthority(START)

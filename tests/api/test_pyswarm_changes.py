@@ -7,10 +7,10 @@ import pytest
 
 from core.errors import OutOfSequence
 from core.model import Availability, Resources, Role, ServiceSpec
-from tests.support.docker_cli import DockerCli
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
 
 CREATE = {
     "no flags": [],

@@ -8,10 +8,10 @@ import pytest
 
 from core.model import LogLine, PortConfig, PublishMode, TaskState
 from manager.state.store import Transaction
-from tests.support.docker_cli import DockerCli, Result
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli, Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import START, MemoryCluster
 
 pytestmark = pytest.mark.usefixtures("cluster")
 

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.support.pyswarm_cli import COMMAND, PyswarmCli, on_a_terminal
+from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli, on_a_terminal
 
 SHELLS = {
     "bash": (["bash", "--norc", "--noprofile", "-i"], "source <(pyswarm completion bash)"),

@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
-from tests.support.api_server import serve
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.servers.api_server import serve
 
 DEFAULT = "unix:///run/pyswarm/pyswarm.sock"
 

@@ -11,10 +11,10 @@ from core.clock import SECOND
 from core.model import Availability, NodeSpec, TaskState, TaskStatus
 from manager.state.store import Transaction
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_engine import FakeEngine
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_engine import FakeEngine
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
 
 
 @pytest.fixture

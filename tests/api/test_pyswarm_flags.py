@@ -8,8 +8,8 @@ from core.settings.run_options import OPTIONS
 from pyswarm.cli.main import cli
 from pyswarm.cli.parsing.help_pages import FILTERS
 from pyswarm.cli.parsing.usage import UNSUPPORTED_FLAGS
-from tests.support.docker_cli import DockerCli
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
 
 
 @pytest.fixture

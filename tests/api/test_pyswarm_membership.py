@@ -8,7 +8,7 @@ from core.errors import NoQuorum
 from core.model import Availability, Role
 from core.progress import describe_snapshot
 from pyswarm.daemon.node_api import LocalNode
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.waiting import eventually
 
 TOKEN = "SWMTKN-1-a-b"

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from core.model import NetworkError
-from tests.support.docker_cli import Result
-from tests.support.pyswarm_cli import PyswarmCli
-from tests.support.pyswarm_here import pyswarm
-from tests.support.recording_daemon import recording
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_here import pyswarm
+from tests.support.fakes.recording_daemon import recording
 
 
 def network(name, identifier, **fields):

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from core.model import NodeState, NodeStatus
 from core.settings.labels import STACK
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 
 async def test_history_and_stack_rm_name_the_home(pyswarm: PyswarmCli, cluster: MemoryCluster):

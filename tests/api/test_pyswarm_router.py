@@ -12,7 +12,7 @@ from core.settings.routes import ROUTER_NAME
 from manager.routing.settings import change_router, router_of, router_service
 from manager.state.store import Event
 from manager.streams.watch import Selector
-from tests.support.memory_cluster import MemoryCluster
+from tests.support.memory.memory_cluster import MemoryCluster
 
 UPDATE = "http://node/pyswarm/router/update"
 ROUTE = ("--label", "pyswarm.route.1.host=a.test", "--label", "pyswarm.route.1.port=80")

@@ -21,11 +21,11 @@ from pyswarm.client.errors import ApiError
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import JoinRequest
-from tests.support.fake_node import FakeNode
-from tests.support.lab import PYSWARM, ignoring_errors
+from tests.support.commands.pyswarm_cli import on_a_terminal
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.lab.cluster import PYSWARM, ignoring_errors
 from tests.support.ports import free_port
-from tests.support.pyswarm_cli import on_a_terminal
-from tests.support.ssh import GROUP, MEMBER, OTHER_USER, PASSWORD, Laptop
+from tests.support.system.ssh import GROUP, MEMBER, OTHER_USER, PASSWORD, Laptop
 from tests.support.waiting import eventually, wait_for
 
 pytestmark = [pytest.mark.root, pytest.mark.programs("ssh", "/usr/sbin/sshd")]

@@ -11,10 +11,10 @@ import pytest
 from core.errors import Unavailable
 from core.model import CopyKind, LocalVolume, NodeState, Volume, VolumeCopy
 from core.settings.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
-from tests.support.docker_cli import Result
-from tests.support.memory_cluster import START, MemoryCluster, make_native
-from tests.support.pyswarm_cli import PyswarmCli
-from tests.support.volume_agents import MIB, VolumeAgents
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START, MemoryCluster, make_native
+from tests.support.memory.volume_agents import MIB, VolumeAgents
 from tests.support.waiting import eventually
 
 SHOP = """

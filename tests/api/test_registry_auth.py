@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"
 OLD, NEW = (base64.urlsafe_b64encode(json.dumps({"username": name}).encode()).decode() for name in ("old", "new"))

@@ -13,7 +13,7 @@ from core.settings.labels import STACK
 from manager.state.store import Store
 from pyswarm.daemon.metrics.releases import release_metric
 from tests.api.test_volume_api import PASSWORD, Api
-from tests.support.memory_cluster import MemoryCluster
+from tests.support.memory.memory_cluster import MemoryCluster
 from tests.unit.daemon.wire.specs import every_damage
 
 SHOP = "/pyswarm/stacks/shop"

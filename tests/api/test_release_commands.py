@@ -17,9 +17,9 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.rollback import roll_back_stack
 from pyswarm.client.errors import ApiError
-from tests.support.docker_cli import Result
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START, MemoryCluster
 from tests.support.waiting import eventually
 
 AFTER_MIGRATION = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from core.settings.routes import valid_routes
-from tests.support.docker_cli import DockerCli, Result
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli, Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 CREATE = ("service", "create", "--detach", "--no-resolve-image")
 

@@ -6,9 +6,9 @@ from pathlib import Path
 from core.clock import SECOND
 from core.model import ContainerSpec, Hook, Platform, RunOptions, TaskState
 from manager.state.store import Transaction
-from tests.support.docker_cli import DockerCli
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START, MemoryCluster
 from tests.support.waiting import eventually
 
 CREATE = ("service", "create", "--detach", "--no-resolve-image", "--name", "web")

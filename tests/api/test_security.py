@@ -16,10 +16,10 @@ from identity.certificates import load_certificate, signed_by
 from identity.keys import key_pem, new_key
 from identity.root import create_root
 from identity.unlock import unlock_key_text
-from tests.support.docker_cli import DockerCli
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import START, MemoryCluster
 
 BASE = "http://docker/v1.44"
 DAY = 24 * 3600 * SECOND

@@ -10,9 +10,9 @@ import pytest
 
 from pyswarm.cli.parsing.usage import UNSUPPORTED_FLAGS
 from tests.api.sent_cases import CASES
-from tests.support.docker_cli import Result
-from tests.support.pyswarm_here import pyswarm
-from tests.support.recording_daemon import RecordingDaemon, Request, recording
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_here import pyswarm
+from tests.support.fakes.recording_daemon import RecordingDaemon, Request, recording
 
 IDS = {"secret": {"db": "s" * 25, "key": "t" * 25}, "config": {"site": "c" * 25, "motd": "d" * 25}}
 NETWORKS = {"host": "h" * 64, "bridge": "b" * 64, "back": "2" * 25, "front": "1" * 25}

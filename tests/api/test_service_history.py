@@ -11,9 +11,9 @@ import pytest
 from core.clock import SECOND
 from core.model import Availability, NodeState, NodeStatus, TaskState
 from manager.state.store import Transaction
-from tests.support.docker_cli import DockerCli
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START, MemoryCluster
 
 SINCE = str(START // SECOND)
 

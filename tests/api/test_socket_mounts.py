@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from core.settings.socket_mounts import LABEL, container_warnings
-from tests.support.docker_cli import DockerCli
+from tests.support.commands.docker_cli import DockerCli
 
 STACK = "services: {proxy: {image: busybox, volumes: ['%s:/mounted:ro'], %s}}"
 TOKEN = "SWMTKN-1-" + "a" * 50 + "-" + "b" * 25

@@ -3,7 +3,7 @@
 import pytest
 
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.spec_fields import (
+from tests.support.data.spec_fields import (
     AS_SENT,
     CLUSTER,
     CLUSTER_BASE,

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 from worker.executor.labels import task_labels
 
 pytestmark = pytest.mark.usefixtures("cluster")

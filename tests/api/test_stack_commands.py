@@ -6,8 +6,8 @@ import aiohttp
 
 from core.model import LogLine
 from pyswarm.client.deployment.removal import left_on_lost_nodes
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START, MemoryCluster
 from tests.support.waiting import eventually
 
 

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.support.pyswarm_cli import COMMAND
+from tests.support.commands.pyswarm_cli import COMMAND
 
 # As `docker compose config` prints it.
 COMPOSE_CONFIG = """\

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 SERVICES = "services: {web: {image: nginx}}\n"
 DEPLOY = ("stack", "deploy", "--detach", "--resolve-image=never")

@@ -9,8 +9,8 @@ from core.model import LogLine, TaskState, UpdateState, UpdateStatus
 from manager.orchestrator.update_status import early_end
 from manager.state.store import Transaction
 from pyswarm.cli.stack.plan import CHANGES
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START, MemoryCluster
 
 
 @pytest.mark.usefixtures("without_releases")

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from core.settings import paths
-from tests.support.stack_deployments import copy_files, two_clusters
+from tests.support.commands.stack_deployments import copy_files, two_clusters
 
 OWN = Path(__file__).parent / "stacks"
 FOLDERS = [OWN, *map(Path, filter(None, [os.environ.get("PYSWARM_STACKS")]))]

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.api.stack_forms import FORMS
-from tests.support.recording_daemon import RecordingDaemon, recording
+from tests.support.fakes.recording_daemon import RecordingDaemon, recording
 
 ID = "x" * 25
 OBJECTS = """

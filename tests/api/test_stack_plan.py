@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from core.model import TaskState
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
-from tests.support.stack_deployments import copy_files, two_clusters
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.commands.stack_deployments import copy_files, two_clusters
+from tests.support.memory.memory_cluster import MemoryCluster
 
 
 def tasks_by_service(cluster: MemoryCluster) -> dict[str, set[tuple[str, TaskState]]]:

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from core.model.tunnels import WIREGUARD
-from tests.support.docker_cli import Result
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 
 async def deploy(pyswarm: PyswarmCli, folder: Path, service: str, network: str = "") -> Result:

@@ -10,9 +10,9 @@ from core.model import UpdateState, UpdateStatus
 from manager.queries.tasks import replicas_of
 from manager.state.store import Store, Transaction
 from pyswarm.cli.stack.plan import CHANGES
-from tests.support.docker_cli import Result
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 FIRST = """
 services:

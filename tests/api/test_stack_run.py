@@ -1,4 +1,4 @@
-"""The jobs that `stack run` creates. The cluster in memory completes them at once; tests/lab has real commands."""
+"""The jobs that `stack run` creates. The cluster in memory completes them at once; tests/e2e has real commands."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -10,8 +10,8 @@ from core.model import RestartCondition, Service, ServiceSpec
 from manager.networks.network_entries import entries_of
 from manager.state.store import EventKind
 from manager.workloads.one_offs import one_off_spec
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 FILE = """
 services:

@@ -26,11 +26,11 @@ from pyswarm.client.deployment.removal import remove_stack
 from pyswarm.client.deployment.rollback import roll_back_stack
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.docker_cli import Result
-from tests.support.fake_engine import FakeEngine
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.fake_engine import FakeEngine
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
 
 REGISTRY = "/distribution/busybox:latest/json"
 

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from core.model import Readiness
-from tests.support.docker_cli import Result
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 
 pytestmark = pytest.mark.usefixtures("cluster")
 SHOP = """

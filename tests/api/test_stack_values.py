@@ -6,8 +6,8 @@ import pytest
 
 from core.clock import SECOND
 from pyswarm.cli.stack.plan import CHANGES
-from tests.support.memory_cluster import START
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START
 
 SHOP = """
 services:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
 
 pytestmark = pytest.mark.usefixtures("cluster")
 

@@ -8,8 +8,8 @@ import aiohttp
 
 from core.model import TaskState
 from manager.state.store import Transaction
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
 from tests.support.waiting import eventually
 
 SHOP = """

@@ -9,7 +9,7 @@ from aiohttp import ClientSession
 
 from core.model import TaskState
 from manager.state.store import Transaction
-from tests.support.memory_cluster import MemoryCluster
+from tests.support.memory.memory_cluster import MemoryCluster
 
 API = "http://pyswarm/v1.44"
 LABELS = {"swarm.cronjob.enable": "true", "swarm.cronjob.schedule": "* * * * *", "swarm.cronjob.skip-running": "true"}

@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from tests.support.pyswarm_cli import COMMAND
-from tests.support.pyswarm_here import pyswarm
-from tests.support.recording_daemon import recording
+from tests.support.commands.pyswarm_cli import COMMAND
+from tests.support.commands.pyswarm_here import pyswarm
+from tests.support.fakes.recording_daemon import recording
 
 ESCAPE = "\x1b]0;owned\x07"
 ESCAPED = r"\x1b]0;owned\x07"

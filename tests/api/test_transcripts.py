@@ -13,7 +13,7 @@ import pytest
 from core.clock import SECOND
 from core.model import LogLine, Plugin
 from tests.api.replay import Replay, read_transcript
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
 
 # Ids in the recorded requests and responses.
 NODE_2 = "xsfe3alp8b4n9mwcfpdyuppc3"

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"
 UNKNOWN = "Frobnicate"

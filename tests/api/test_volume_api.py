@@ -29,7 +29,7 @@ from manager.server.recovery import with_first_node
 from manager.storage.volumes.orders import orders_for
 from pyswarm.daemon.api.endpoints import VOLUME_ACTIONS
 from pyswarm.daemon.wire.json_types import show_time
-from tests.support.memory_cluster import START, MemoryCluster
+from tests.support.memory.memory_cluster import START, MemoryCluster
 from tests.unit.daemon.wire.specs import every_damage
 
 VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"

@@ -7,10 +7,10 @@ import pytest
 from core.clock import SECOND
 from core.model import LocalVolume, NodeState, VolumeAction
 from core.settings.volumes import BACKUP
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.pyswarm_cli import PyswarmCli
-from tests.support.volume_agents import run_database
-from tests.support.volume_cluster import mount
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import START, MemoryCluster
+from tests.support.memory.volume_agents import run_database
+from tests.support.memory.volume_cluster import mount
 
 LEFT = ("volume", "a task starts without the data of data: the data is on w1, which is down")
 

@@ -12,8 +12,8 @@ from pyswarm.client.deployment.service_waiting import wait_until_converged
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import CannotConnect, OperationFailed
 from pyswarm.client.progress.stack import ServiceProgress
-from tests.support.api_server import serve
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.servers.api_server import serve
 
 FILE = "services: {web: {image: app, deploy: {update_config: {monitor: 1ms}, placement: {constraints: [%s]}}}}"
 DEPLOY = ("stack", "deploy", "--resolve-image=never", "-c")

@@ -4,7 +4,7 @@ import json
 
 import aiohttp
 
-from tests.support.memory_cluster import MemoryCluster
+from tests.support.memory.memory_cluster import MemoryCluster
 
 WATCH = "http://socket/pyswarm/watch"
 

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from pyswarm.daemon.api.handlers import services as handlers
-from tests.support.docker_cli import Result
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.memory_workloads import autoscale, named
-from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
+from tests.support.memory.memory_workloads import autoscale, named
 
 pytestmark = pytest.mark.usefixtures("cluster")
 CREATE = ("service", "create", "--no-resolve-image")

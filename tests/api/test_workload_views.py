@@ -11,8 +11,8 @@ from core.model.autoscale import AutoscaleStatus, Load
 from manager.streams.watch import History
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.workloads import WorkloadCollector
-from tests.support.memory_cluster import START, MemoryCluster
-from tests.support.memory_workloads import (
+from tests.support.memory.memory_cluster import START, MemoryCluster
+from tests.support.memory.memory_workloads import (
     autoscale,
     create_autoscaled,
     create_cron_job,

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from pyswarm.tools.dev import Host, LabError
 from tests.clients.catalogue import CLIENTS, HERE, Client
 from tests.clients.table import Results, Row, read_junit, render
-from tests.support.lab import new_hosts
+from tests.support.lab.cluster import new_hosts
 
 PROJECT = Path(__file__).parents[2]
 FOLDER = PROJECT / ".clients"

@@ -11,7 +11,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.clients.run import FOLDER, S3_SERVER
-from tests.support.backup_cluster import (
+from tests.support.lab.backup_cluster import (
     VOLUME,
     backed_up_database,
     backup_of,
@@ -20,10 +20,10 @@ from tests.support.backup_cluster import (
     home_of,
     wait_for_recovery,
 )
-from tests.support.databases import Database, postgres_cluster
-from tests.support.lab import Cluster, accepts
-from tests.support.moves import catch
-from tests.support.repositories import CREDENTIALS
+from tests.support.lab.cluster import Cluster, accepts
+from tests.support.lab.databases import Database, postgres_cluster
+from tests.support.lab.moves import catch
+from tests.support.servers.repositories import CREDENTIALS
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]

@@ -19,9 +19,9 @@ from pyswarm.tools.dev.image import built_from_busybox
 from tests.clients.run import PROJECT
 from tests.clients.traefik_image import import_traefik
 from tests.packaging.wheel_contents import PACKAGES
-from tests.support.images import EXAMPLES
-from tests.support.lab import SERVE, SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
-from tests.support.load import load_on
+from tests.support.lab.cluster import SERVE, SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
+from tests.support.lab.images import EXAMPLES
+from tests.support.lab.load import load_on
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]

@@ -13,6 +13,8 @@ import pytest
 
 from tests.compose.comparison import compare, record, without_version
 
+pytestmark = pytest.mark.nightly
+
 ROOT = Path(__file__).parents[2]
 FURTHER = [Path(path) for path in [os.environ.get("PYSWARM_COMPOSE_FILES")] if path]
 PROJECTS = [

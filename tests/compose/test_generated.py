@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from tests.compose.comparison import compare, record
 
-pytestmark = pytest.mark.timeout(0)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(0)]
 generated = settings(
     max_examples=int(os.environ.get("PYSWARM_COMPOSE_EXAMPLES", "200")),
     suppress_health_check=list(HealthCheck),

@@ -10,8 +10,15 @@ from core.model import LogLine
 from core.model.autoscale import AutoscaleStatus, Load
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
-from tests.support.dashboards import Dashboard
-from tests.support.memory_workloads import autoscale, create_autoscaled, create_cron_job, create_sidecar, end_run, named
+from tests.support.memory.memory_workloads import (
+    autoscale,
+    create_autoscaled,
+    create_cron_job,
+    create_sidecar,
+    end_run,
+    named,
+)
+from tests.support.servers.dashboards import Dashboard
 
 __all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.support.images import BUILD, NO_MIRROR
+from tests.support.lab.images import BUILD, NO_MIRROR
 
 WRITE_EMPTY_ARCHIVE = '#!/bin/sh\nwhile [ $# -gt 2 ]; do shift; done\n: >"$1"\n'
 PRINT_ARGUMENTS = '#!/bin/sh\nprintf "%s\\n" "$@" >&2\n'

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.support.cgroups import SEPARATE_CONTROLLERS
-from tests.support.debian_machine import ADDRESS, RECIPE, DebianMachine, build_package
-from tests.support.engine import PrivateEngine
-from tests.support.images import BUILD, build_images
-from tests.support.lab import SLOW_HEARTBEAT
+from tests.support.lab.cluster import SLOW_HEARTBEAT
+from tests.support.lab.images import BUILD, build_images
+from tests.support.servers.engine import PrivateEngine
+from tests.support.system.cgroups import SEPARATE_CONTROLLERS
+from tests.support.system.debian_machine import ADDRESS, RECIPE, DebianMachine, build_package
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.api_server import serve
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.servers.api_server import serve
 
 ROOT = Path(__file__).resolve().parents[2]
 _AS_ON_MACOS = """

@@ -27,10 +27,10 @@ LAB = """
 def test_own_hosts(): pass
 def test_more(): pass
 """
-ACCEPTANCE = """
+FEATURE = """
 import pytest
+@pytest.mark.nightly
 def test_long(): pass
-@pytest.mark.merge
 def test_main_path(): pass
 """
 NOBODY = (sys.executable, "-m", "tests.unprivileged")
@@ -40,14 +40,14 @@ NOBODY = (sys.executable, "-m", "tests.unprivileged")
 def project(tmp_path: Path) -> Path:
     """Return a project with a few tests, in a folder that only its owner can enter."""
     tmp_path.chmod(0o700)
-    for folder in ("unit", "lab", "acceptance"):
+    for folder in ("unit", "e2e"):
         (tmp_path / "tests" / folder).mkdir(parents=True)
     for name in ("tiers.py", "run.py", "schedule.py", "strict.py", "unprivileged.py"):
         shutil.copy(TESTS / name, tmp_path / "tests")
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p tests.tiers -rA\n")
     (tmp_path / "tests/unit/test_a.py").write_text(UNIT)
-    (tmp_path / "tests/lab/test_b.py").write_text(LAB)
-    (tmp_path / "tests/acceptance/test_d.py").write_text(ACCEPTANCE)
+    (tmp_path / "tests/e2e/test_b.py").write_text(LAB)
+    (tmp_path / "tests/e2e/test_d.py").write_text(FEATURE)
     return tmp_path
 
 
@@ -89,6 +89,6 @@ def test_skipped_tests_say_what_they_need_and_fail_the_run_in_ci(project):
 
 def test_users_of_the_shared_cluster_run_before_files_with_their_own_hosts(project):
     sharing = "import pytest\n@pytest.fixture\ndef shared(): pass\ndef test_sharing(shared): pass\n"
-    (project / "tests/lab/test_c.py").write_text(sharing)
-    done = run(project, "-p", "xdist", "-n", "1", "--dist", "loadfile", "tests/lab")
+    (project / "tests/e2e/test_c.py").write_text(sharing)
+    done = run(project, "-p", "xdist", "-n", "1", "--dist", "loadfile", "tests/e2e/test_b.py", "tests/e2e/test_c.py")
     assert re.findall(r"^PASSED .*::test_(\w+)", done.stdout, re.MULTILINE) == ["sharing", "own_hosts", "more"]

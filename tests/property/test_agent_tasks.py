@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from core.model import TaskState, TaskStatus
-from tests.support.clock import ManualClock
-from tests.support.fake_executor import FakeExecutor, Script
-from tests.support.tasks import make_task
-from tests.support.warp import WarpLoop
+from tests.support.data.tasks import make_task
+from tests.support.fakes.clock import ManualClock
+from tests.support.fakes.fake_executor import FakeExecutor, Script
+from tests.support.fakes.warp import WarpLoop
 from worker.executor import machine
 from worker.tasks.task_manager import TaskManager
 

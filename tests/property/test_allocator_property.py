@@ -27,7 +27,7 @@ from core.model import (
 )
 from manager.allocator import Allocator
 from manager.queries.tasks import is_dead, is_wanted
-from tests.support.stage import Stage
+from tests.support.memory.stage import Stage
 
 CLUSTER = Cluster(id="c", address_pools=("10.9.0.0/28",), subnet_size=29)
 """A cluster whose address pool has two subnets."""

@@ -14,7 +14,7 @@ from manager.workloads.autoscaler.readings import PERIOD
 
 _UNREADY = READY_AFTER // PERIOD + 1
 RECORDED = (0, 0.493, 1.024, 1.004, 1.003, 1.003, 1.342, 1.121, 1.006, 1.065, 0.995, 1.017, 0.967, 0.536, 0.007, 0, 0)
-"""The CPUs that all tasks of a real service used in each period, in the first acceptance test of autoscaling.
+"""The CPUs that all tasks of a real service used in each period, in the first end-to-end test of autoscaling.
 
 The peak is from the time when the service grew from two tasks to four.
 """

@@ -36,11 +36,11 @@ from manager.scheduler.node_info import NodeInfo
 from manager.state.store import Transaction, decode_entry, store, transaction
 from manager.storage.volumes import homes, orders, placement, transfers
 from manager.workloads import jobs
-from tests.support import small_cluster
 from tests.support.cluster_sim.disk import Disk
 from tests.support.cluster_sim.release_run import ReleaseSimulation
 from tests.support.cluster_sim.run import FAILURE_SECONDS, Simulation, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
+from tests.support.memory import small_cluster
 from worker.volumes import rules
 from worker.volumes.rules import Step
 

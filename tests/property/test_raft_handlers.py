@@ -17,10 +17,10 @@ from core.ids import new_id
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from proto import raft_pb2 as pb
-from tests.support.managers import Cluster, cluster
+from tests.support.data.wire import messages
+from tests.support.raft.managers import Cluster, cluster
 from tests.support.refusals import FORGOTTEN
 from tests.support.waiting import TIMEOUT
-from tests.support.wire import messages
 from tests.unit.raft.test_cluster import HASTY, commit
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Do not use the `random` module")]

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from core.model.routes import Route
 from core.model.routing import RouteCertificate, RoutedService, RouterSettings, RouterState, RouteServer
-from tests.support.haproxy import PATH
+from tests.support.servers.haproxy import PATH
 from worker.router import certificates, config, folder
 from worker.router.layout import layout_of
 

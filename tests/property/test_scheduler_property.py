@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from core.model import Availability, GenericResource, Node, NodeSpec, NodeState, Plugin, Task, TaskState
 from manager.state.store import Event, EventKind
-from tests.support.naive_scheduler import FAULTY_AFTER, NaiveScheduler
-from tests.support.scheduling import Scheduling, waiting_task
-from tests.support.stage import make_node
+from tests.support.memory.naive_scheduler import FAULTY_AFTER, NaiveScheduler
+from tests.support.memory.scheduling import Scheduling, waiting_task
+from tests.support.memory.stage import make_node
 
 GIB = 1 << 30
 NODES = [f"node{number}" for number in range(5)]

@@ -10,7 +10,7 @@ from core.codec import decode
 from core.model import ContainerSpec, Secret, SecretReference, SecretSpec, Task, TaskSpec, TaskState, TaskStatus
 from manager.dispatcher.assignments import NodeAssignments
 from manager.state.store import Store
-from tests.support.leading import make_task
+from tests.support.memory.leading import make_task
 from worker.executor.secrets_and_configs import SecretsAndConfigs
 
 TASKS = st.sampled_from(["a", "b", "c", "d"])

@@ -10,7 +10,7 @@ from core.errors import PyswarmError
 from core.model import ContainerSpec, FileTarget, Secret, SecretReference, SecretSpec, Service, TaskState
 from manager.control import secrets_and_configs
 from manager.orchestrator.update_status import is_under_way
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 NAMES = st.sampled_from(["one", "two"])
 SERVICES = st.sampled_from(["a", "b", "c"])

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from tests.support.disks import Platter
+from tests.support.raft.disks import Platter
 
 NAMES = ("write", "fsync", "fdatasync", "replace", "rename", "unlink", "ftruncate", "mkdir")
 SECTOR = 512

@@ -25,7 +25,7 @@ from core.model import (
     VolumeOptions,
 )
 from core.settings.engine_needs import engine_needs
-from tests.support.oci_configs import config_of, task_with
+from tests.support.data.oci_configs import config_of, task_with
 
 ROOT = Path(__file__).parents[2]
 GIB = 2**30

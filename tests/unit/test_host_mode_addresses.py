@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from core.model import PortConfig, PublishMode
-from tests.support.scheduling import Scheduling, waiting_task
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.memory.scheduling import Scheduling, waiting_task
 from worker.executor.docker.config import published_ports
 
 

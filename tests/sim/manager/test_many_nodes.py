@@ -18,8 +18,8 @@ from core.errors import Unavailable
 from core.model import Node, NodeState, Task, TaskState
 from core.timing import timing
 from manager.state.store import Commit, EventKind
-from tests.support.large_cluster import ADDRESSES, Costs, LargeCluster
-from tests.support.programs import ProgramLoop
+from tests.support.fakes.programs import ProgramLoop
+from tests.support.memory.large_cluster import ADDRESSES, Costs, LargeCluster
 
 pytestmark = pytest.mark.slow
 NODES = int(os.environ.get("SIM_NODES", "500"))

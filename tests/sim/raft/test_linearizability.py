@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from tests.support.linearizability import Operation, is_linearizable
+from tests.support.raft.linearizability import Operation, is_linearizable
 from tests.support.raft_sim.clients import lists_are_linearizable
 
 Action = tuple[str, object]

@@ -18,7 +18,7 @@ from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.networks import HeldNetworks
 from tests.support.cluster_sim.volume_agent import VolumeAgent
-from tests.support.small_cluster import Writer
+from tests.support.memory.small_cluster import Writer
 from worker.executor.machine import Call, Observed, Step, failed, next_step, succeeded, updated
 from worker.volumes.interfaces import VolumeError
 

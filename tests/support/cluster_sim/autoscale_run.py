@@ -20,8 +20,8 @@ from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.cluster_sim.failures import Failures
 from tests.support.cluster_sim.run import Simulation
 from tests.support.cluster_sim.users import Users
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.usage_reports import report_usage
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.usage_reports import report_usage
 
 _DOWN_AFTER = 30
 

@@ -16,7 +16,7 @@ from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.users import ZONES
 from tests.support.cluster_sim.world import World
-from tests.support.small_cluster import Writer, spec
+from tests.support.memory.small_cluster import Writer, spec
 
 _MODES = {"dump": ServiceMode.REPLICATED_JOB, "report": ServiceMode.REPLICATED_JOB, "prune": ServiceMode.GLOBAL_JOB}
 

@@ -36,8 +36,8 @@ from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.state_rules import StateRules
 from tests.support.cluster_sim.users import ZONES
 from tests.support.cluster_sim.world import World
-from tests.support.groups import sidecar
-from tests.support.small_cluster import Writer, spec
+from tests.support.memory.groups import sidecar
+from tests.support.memory.small_cluster import Writer, spec
 
 _MODES = {"web": ServiceMode.REPLICATED, "agent": ServiceMode.GLOBAL, "job": ServiceMode.REPLICATED_JOB}
 _SHARES = {"proxy": "network", "logs": "volumes"}

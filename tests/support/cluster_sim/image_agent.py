@@ -11,7 +11,7 @@ from manager.images.node_orders import NodeImageOrders
 from manager.images.orders import holder_of, record_status
 from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
-from tests.support.small_cluster import Writer
+from tests.support.memory.small_cluster import Writer
 from worker.executor.machine import Call, Step
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from tests.support.cluster_sim.image_agent import ImageAgent
 from tests.support.cluster_sim.run import Simulation
 from tests.support.cluster_sim.users import Users
 from tests.support.cluster_sim.world import World
-from tests.support.stored_images import image_spec
+from tests.support.memory.stored_images import image_spec
 
 COPIES = 3
 NAMES = ("web", "api")

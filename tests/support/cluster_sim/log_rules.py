@@ -13,7 +13,7 @@ from manager.queries.bindings import exclusive_volumes
 from manager.state.store import Commit, Event, EventKind, slot_of
 from tests.support.cluster_sim.updates import UpdateProgress, config_of, is_good, is_usable
 from tests.support.cluster_sim.volume_rules import is_stopped_for_volume, waits_for_move
-from tests.support.small_cluster import SmallCluster, Writer
+from tests.support.memory.small_cluster import SmallCluster, Writer
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 _MANAGER_STATES = (TaskState.REJECTED, TaskState.ORPHANED)

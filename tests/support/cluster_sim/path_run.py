@@ -27,7 +27,7 @@ from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.volume_agent import VolumeAgent
 from tests.support.cluster_sim.volume_rules import VolumeRules
 from tests.support.cluster_sim.world import World
-from tests.support.path_specs import mounting
+from tests.support.data.path_specs import mounting
 
 NEW, OLD, NETWORK = "/shop/new", "/shop/old", "/shop/network"
 """At first, no node has NEW, one node has rows in OLD, and all nodes but one have mounted NETWORK."""

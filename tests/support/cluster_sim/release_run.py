@@ -33,7 +33,7 @@ from tests.support.cluster_sim import images
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.world import World
-from tests.support.releases import SAFE_UPDATE, migration, request_for, server, submit
+from tests.support.memory.releases import SAFE_UPDATE, migration, request_for, server, submit
 from worker.executor.machine import Call, Step
 
 _MIGRATES, _FAILS, _FLAKY = "migrates:1", "fails:1", "flaky:1"

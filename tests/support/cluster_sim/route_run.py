@@ -33,7 +33,7 @@ from tests.support.cluster_sim.run import Simulation
 from tests.support.cluster_sim.updates import is_good
 from tests.support.cluster_sim.users import Users
 from tests.support.cluster_sim.world import World
-from tests.support.small_cluster import Writer, spec
+from tests.support.memory.small_cluster import Writer, spec
 
 ERRORS = "errors:1"
 """An image that runs, but responds to each request with 500."""

@@ -46,7 +46,7 @@ from manager.control import networks, secrets_and_configs
 from manager.control.validation import validate_service_spec
 from manager.control.validation.network import validate_network_spec
 from tests.support.cluster_sim import images
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 MOST_SERVICES = 8
 MOST_REPLICAS = 9

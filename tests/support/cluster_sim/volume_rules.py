@@ -20,7 +20,7 @@ from manager.storage.volumes.homes import backup_state
 from manager.storage.volumes.transfers import job_id
 from tests.support.cluster_sim.volume_agent import VolumeAgent, names_of
 from tests.support.cluster_sim.volume_jobs import location
-from tests.support.small_cluster import Writer
+from tests.support.memory.small_cluster import Writer
 from worker.volumes.rules import Marker
 
 if TYPE_CHECKING:

@@ -38,7 +38,7 @@ from tests.support.cluster_sim.users import Users
 from tests.support.cluster_sim.volume_jobs import LOCAL_FOLDER
 from tests.support.cluster_sim.volume_rules import SOMETIMES_BOUND
 from tests.support.cluster_sim.world import World
-from tests.support.small_cluster import spec
+from tests.support.memory.small_cluster import spec
 
 SERVICES = {
     "db": (1, ("data", "log")),

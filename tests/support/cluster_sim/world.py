@@ -22,8 +22,8 @@ from tests.support.cluster_sim import networks
 from tests.support.cluster_sim.agent import SimAgent
 from tests.support.cluster_sim.network_rules import NetworkRules
 from tests.support.cluster_sim.volume_rules import VolumeRules
-from tests.support.small_cluster import SmallCluster, Writer
-from tests.support.stage import LINUX, make_node
+from tests.support.memory.small_cluster import SmallCluster, Writer
+from tests.support.memory.stage import LINUX, make_node
 
 HEARTBEAT_TIMEOUT = 3 * SECOND
 """Time without heartbeats after which a node is down (ns)."""

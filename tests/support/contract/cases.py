@@ -35,7 +35,7 @@ from core.model import (
     TaskState,
     VolumeOptions,
 )
-from tests.support.engine_node import SLEEP, Node, make_task
+from tests.support.servers.engine_node import SLEEP, Node, make_task
 from tests.support.waiting import eventually
 from worker.executor.containers import NewContainer, NoImage
 from worker.executor.execs import UnknownExec

@@ -7,7 +7,7 @@ from dataclasses import replace
 from core.clock import MILLISECOND
 from core.model import HealthCheck, Peers, Readiness, ReadyState, Task, TaskState, TaskStatus
 from tests.support.contract.cases import case
-from tests.support.engine_node import SLEEP, Node, make_task
+from tests.support.servers.engine_node import SLEEP, Node, make_task
 from tests.support.waiting import eventually
 
 PORT = {"pyswarm.ready": "80"}

@@ -20,8 +20,8 @@ import pytest
 from core.event_loop import run_on_event_loop
 from pyswarm.tools.dev.image import FULL_NAME, built_from_busybox
 from tests.support.contract import cases, readiness, sidecars, views
-from tests.support.engine import PrivateEngine, remove_cgroups
-from tests.support.engine_node import Node, running
+from tests.support.servers.engine import PrivateEngine, remove_cgroups
+from tests.support.servers.engine_node import Node, running
 from worker.database import MemoryDatabase
 from worker.executor.backend import BackendSettings
 from worker.executor.containers import Container, Containers, Running

@@ -23,7 +23,7 @@ from core.model import (
     TaskState,
 )
 from tests.support.contract.cases import case, container_of, output_of, pid_of, remove
-from tests.support.engine_node import SLEEP, Node, make_task
+from tests.support.servers.engine_node import SLEEP, Node, make_task
 from tests.support.waiting import eventually
 
 IMAGE_WITH_VOLUME = "example.test/with-volume:1"

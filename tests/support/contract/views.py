@@ -23,7 +23,7 @@ from core.model import (
 )
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.contract.cases import remove
-from tests.support.engine_node import Node, make_task
+from tests.support.servers.engine_node import Node, make_task
 
 IMAGE = "docker.io/library/owners:latest"
 MIB = 2**20

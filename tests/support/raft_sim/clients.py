@@ -8,7 +8,7 @@ from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 from core.errors import NotLeader, PyswarmError, UnknownOutcome
-from tests.support.linearizability import Operation, is_linearizable
+from tests.support.raft.linearizability import Operation, is_linearizable
 from tests.support.raft_sim.invariants import Violation
 from tests.support.raft_sim.machine import append
 from tests.support.raft_sim.member import Member

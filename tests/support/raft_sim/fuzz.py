@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raft.storage.errors import StorageFailed
-from tests.support.linearizability import Operation
+from tests.support.raft.linearizability import Operation
 from tests.support.raft_sim.clients import KEYS, Clients
 from tests.support.raft_sim.faults import end_faults, inject_fault
 from tests.support.raft_sim.invariants import Violation

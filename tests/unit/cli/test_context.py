@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.pyswarm_here import pyswarm
+from tests.support.commands.pyswarm_here import pyswarm
 
 
 @pytest.fixture(autouse=True)

@@ -1,4 +1,4 @@
-"""The endpoint to which the engine pushes a build. tests/lab/test_build_exports.py uses it with real engines."""
+"""The endpoint to which the engine pushes a build. tests/e2e/images/test_build_exports.py uses it with real engines."""
 
 from contextlib import closing
 from http.client import HTTPConnection

@@ -5,7 +5,7 @@ from core.settings.labels import STOPPED
 from manager.control.validation import validate_service_spec
 from pyswarm.client.stopping import is_stopped, origin_of, resumed, stopped
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
-from tests.support.migration_states import service
+from tests.support.data.migration_states import service
 
 HTTP = {"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "ingress"}
 HTTPS = {**HTTP, "TargetPort": 443, "PublishedPort": 8443}

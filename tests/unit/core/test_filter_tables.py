@@ -8,7 +8,7 @@ from core.errors import FailedPrecondition
 from core.linux.filter_tables import FilterTables, Table, changes, replacement
 from core.linux.host_changes import HostChanges
 from core.linux.nftables import Nftables
-from tests.support.namespaces import Namespace
+from tests.support.system.namespaces import Namespace
 
 
 def table(**services: str) -> Table:

@@ -6,7 +6,7 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from pyswarm.dashboard.actions import plan, reads_for_plan
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.buttons import fingerprint, node_buttons, service_buttons
-from tests.support.dashboard_data import cluster, node, service, task, volume
+from tests.support.data.dashboard_data import cluster, node, service, task, volume
 
 Json = Any
 

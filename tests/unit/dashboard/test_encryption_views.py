@@ -2,7 +2,7 @@
 
 from pyswarm.dashboard.views.pages import read_page, view_of
 from pyswarm.dashboard.views.parts import Context
-from tests.support.dashboard_data import NOW, cluster, finding, node, with_findings
+from tests.support.data.dashboard_data import NOW, cluster, finding, node, with_findings
 
 
 def test_pages_show_encrypted_networks_and_failed_handshakes() -> None:

@@ -7,7 +7,7 @@ from manager.images.findings import of_images
 from manager.images.usage import users_by_image
 from pyswarm.daemon.wire.explanation import show_finding
 from pyswarm.daemon.wire.images import show_image
-from tests.support.dashboard_data import cluster, with_findings
+from tests.support.data.dashboard_data import cluster, with_findings
 from tests.unit.dashboard.test_views import rows, view
 from tests.unit.dashboard.test_volume_views import problems
 from tests.unit.manager.images.test_image_keeper import Cluster

@@ -1,6 +1,6 @@
 """No page shows a task on a node that is down as running."""
 
-from tests.support.dashboard_data import cluster, node, service, task
+from tests.support.data.dashboard_data import cluster, node, service, task
 from tests.unit.dashboard.test_views import rows, view
 
 PINNED, REPLACED = task("db", 1), task("web", 1, DesiredState="shutdown")

@@ -3,7 +3,7 @@
 import pytest
 
 from pyswarm.dashboard.cluster import Cluster
-from tests.support.dashboard_data import cluster, node, service, task
+from tests.support.data.dashboard_data import cluster, node, service, task
 from tests.unit.dashboard.test_views import Json, rows, view
 
 

@@ -3,7 +3,7 @@
 from core.settings.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
-from tests.support.dashboard_data import cluster, node, service, task
+from tests.support.data.dashboard_data import cluster, node, service, task
 from tests.unit.dashboard.test_views import rows, view
 
 OWNER = {"ServiceID": "id-web", "ServiceName": "web"}

@@ -8,8 +8,8 @@ import pytest
 from core.model import ConfigReference, FileTarget, Hook, RunOptions, SecretReference, ServiceDependency, ServiceSpec
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from pyswarm.dashboard.views.settings import difference
-from tests.support.dashboard_data import cluster, service
-from tests.support.spec_fields import MODE, SERVICE, SERVICE_BASE, put
+from tests.support.data.dashboard_data import cluster, service
+from tests.support.data.spec_fields import MODE, SERVICE, SERVICE_BASE, put
 from tests.unit.daemon.wire.specs import FULL
 from tests.unit.dashboard.test_views import Json, rows, texts, view
 

@@ -11,8 +11,8 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import Usage
 from pyswarm.dashboard.views.pages import read_page, usage_query, view_of
 from pyswarm.dashboard.views.parts import Context
-from tests.support.dashboard_data import JUST_NOW, NOW, cluster, finding, node, service, task, with_findings
-from tests.support.statuses import managers_status
+from tests.support.data.dashboard_data import JUST_NOW, NOW, cluster, finding, node, service, task, with_findings
+from tests.support.data.statuses import managers_status
 
 Json = Any
 WEB = service("web", 2, Endpoint={"Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080}]})

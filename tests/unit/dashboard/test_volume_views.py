@@ -7,7 +7,7 @@ import pytest
 from core.settings.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
-from tests.support.dashboard_data import (
+from tests.support.data.dashboard_data import (
     JUST_NOW,
     LONG_AGO,
     NOW,

@@ -22,8 +22,8 @@ from identity.access import AccessInterceptor, peer_identity, required_access
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from proto import access_pb2
-from tests.support.certificates import EverythingServed, Issuer, Method, all_methods, call, serving
-from tests.support.clock import ManualClock
+from tests.support.data.certificates import EverythingServed, Issuer, Method, all_methods, call, serving
+from tests.support.fakes.clock import ManualClock
 
 KINDS = {method.streams: method for method in all_methods() if required_access(method.path) == access_pb2.MEMBERS} | {
     method.streams: method for method in all_methods() if required_access(method.path) == access_pb2.MANAGERS

@@ -19,7 +19,7 @@ from identity.certificates import read_leaf
 from identity.keys import MAX_CSR_SIZE, new_key_and_csr, requested_key
 from identity.model import NodeIdentity
 from identity.root import create_root, issue
-from tests.support.certificates import DAY, HOUR
+from tests.support.data.certificates import DAY, HOUR
 
 NOW = 1_700_000_000 * SECOND
 IDENTITY = NodeIdentity("n" * 25, Role.WORKER, "c" * 25)

@@ -14,7 +14,7 @@ from core.errors import InvalidArgument, PermissionDenied, Unauthenticated, Unav
 from core.model import Role
 from identity.credentials import Credentials
 from identity.tls import verified_peer
-from tests.support.certificates import DAY, EverythingServed, Issuer, Method, all_methods, call, serving
+from tests.support.data.certificates import DAY, EverythingServed, Issuer, Method, all_methods, call, serving
 
 PROBE: Method = next(method for method in all_methods() if method.path.endswith("/Probe"))
 GET_ROOT: Method = next(method for method in all_methods() if method.path.endswith("/GetRootCA"))

@@ -9,7 +9,7 @@ import pytest
 from core.errors import FailedPrecondition
 from identity.files import FILE_NAME, NodeKeys, load_identity, save
 from identity.model import PemBundle
-from tests.support.certificates import DAY, Issuer
+from tests.support.data.certificates import DAY, Issuer
 from tests.support.saved_credentials import load_credentials
 
 

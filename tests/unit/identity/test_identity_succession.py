@@ -23,7 +23,7 @@ from identity.credentials import Credentials
 from identity.keys import SigningKey, key_pem, new_key, new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import check_root, create_root, cross_sign, issue
-from tests.support.certificates import DAY, EverythingServed, Issuer, all_methods, call, serving
+from tests.support.data.certificates import DAY, EverythingServed, Issuer, all_methods, call, serving
 
 PROBE = next(method for method in all_methods() if method.path.endswith("/Probe"))
 

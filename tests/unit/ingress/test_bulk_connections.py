@@ -4,7 +4,7 @@ import asyncio
 import socket
 
 from core.transport import bulk
-from tests.support.relays import relays
+from tests.support.servers.relays import relays
 
 PREAMBLE = bulk.PREFIX.ljust(bulk.PREAMBLE_SIZE, b"0")
 

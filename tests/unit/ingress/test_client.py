@@ -27,7 +27,7 @@ from ingress.control import Settings, pack
 from ingress.plan import EMPTY, difference, to_json
 from ingress.process import spawn
 from tests.support.ports import free_port
-from tests.support.relays import Relays, Server, ask, pid_of, published, relays, runs
+from tests.support.servers.relays import Relays, Server, ask, pid_of, published, relays, runs
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
@@ -64,8 +64,8 @@ async def test_new_daemon_takes_over_a_running_relay(cluster: Relays) -> None:
 DAEMON = """
 import asyncio, sys
 from pathlib import Path
-from tests.support.relays import Relays
-from tests.support.certificates import Issuer
+from tests.support.servers.relays import Relays
+from tests.support.data.certificates import Issuer
 
 async def main():
     cluster = Relays(Path(sys.argv[1]))

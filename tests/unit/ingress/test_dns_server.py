@@ -17,7 +17,7 @@ from core.model import DNSClient, DNSZone, NetworkError
 from ingress.client import RelayPorts
 from ingress.control import Settings
 from tests.support.ports import free_port
-from tests.support.relays import Relays, relays
+from tests.support.servers.relays import Relays, relays
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from ingress import control
 from ingress.client import RelayPorts
 from ingress.control import Settings
 from tests.support.ports import free_port
-from tests.support.relays import Relays, Server, relays
+from tests.support.servers.relays import Relays, Server, relays
 
 pytestmark = pytest.mark.slow
 ADDRESSES = ("127.0.0.2", "127.0.0.3", "::1")

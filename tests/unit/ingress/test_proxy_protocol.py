@@ -11,7 +11,7 @@ from ingress.client import RelayPorts
 from ingress.control import Settings
 from ingress.relay.proxy_protocol import proxy_header
 from tests.support.ports import free_port
-from tests.support.relays import Relays, Server, echoed, published, relays
+from tests.support.servers.relays import Relays, Server, echoed, published, relays
 
 pytestmark = pytest.mark.slow
 SIGNATURE = bytes.fromhex("0d0a0d0a000d0a515549540a")

@@ -15,7 +15,7 @@ from ingress.client import RelayPorts
 from ingress.control import Settings
 from ingress.io.sockets import reset_on_close
 from tests.support.ports import free_port
-from tests.support.relays import Relays, Server, ask, echoed, published, relays
+from tests.support.servers.relays import Relays, Server, ask, echoed, published, relays
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

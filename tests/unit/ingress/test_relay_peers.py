@@ -15,9 +15,9 @@ from identity.model import PemBundle
 from ingress.client import RelayPorts
 from ingress.relay.frames import DATA, GOAWAY, OPEN, OPENED, REFUSED, open_payload
 from ingress.relay.peer_listener import MAX_HANDSHAKES
-from tests.support.certificates import DAY, Issuer
+from tests.support.data.certificates import DAY, Issuer
 from tests.support.ports import free_port
-from tests.support.relays import Peer, Relays, Server, ask, published, relays
+from tests.support.servers.relays import Peer, Relays, Server, ask, published, relays
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow

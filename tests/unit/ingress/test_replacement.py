@@ -13,7 +13,7 @@ from core.model import IngressAck
 from ingress import control
 from ingress.process import spawn
 from tests.support.ports import free_port
-from tests.support.relays import Relays, Server, ask, pid_of, published, relays, runs
+from tests.support.servers.relays import Relays, Server, ask, pid_of, published, relays, runs
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -25,8 +25,8 @@ from ingress.relay.peers import Peers
 from ingress.relay.service import Counters, Resources
 from ingress.relay.udp import UdpPort
 from tests.support.ports import free_port
-from tests.support.relays import Peer, Relays, Server, ask, published, relays
-from tests.support.versions import RELEASE_0_1, unpack
+from tests.support.servers.relays import Peer, Relays, Server, ask, published, relays
+from tests.support.servers.versions import RELEASE_0_1, unpack
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -22,7 +22,7 @@ from core.model import (
 from core.settings import ready
 from manager.control.validation import validate_service_spec
 from manager.diagnosis import Code, Severity, of_service, of_task
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 
 def web(ports: str, image: str = "web:1", replicas: int = 1) -> ServiceSpec:

@@ -21,7 +21,7 @@ from core.errors import (
 from raft import Timing
 from raft.storage.snapshot import FILE as SNAPSHOT
 from raft.storage.snapshot import SnapshotWriter
-from tests.support.managers import STEADY, cluster, commit, until, wait_until_applied
+from tests.support.raft.managers import STEADY, cluster, commit, until, wait_until_applied
 
 pytestmark = pytest.mark.slow
 HASTY = Timing(

@@ -25,8 +25,8 @@ from raft.storage.seal import DataKey
 from raft.storage.snapshot import Snapshot, SnapshotWriter
 from raft.transport.snapshots import receive_snapshot
 from tests.support.file_operations import SECTOR, bad_sector, counted
-from tests.support.lone_member import LoneMember, load
-from tests.support.managers import until
+from tests.support.raft.lone_member import LoneMember, load
+from tests.support.raft.managers import until
 from tests.unit.raft.test_journal import entry
 
 CLUSTER, NODE = new_id(), new_id()

@@ -20,8 +20,8 @@ from raft.storage.errors import DamagedState, ForeignState, StorageFailed
 from raft.storage.frame import Damaged, Torn, frame, read_frames
 from raft.storage.journal import Journal
 from raft.storage.keys import create_keys
-from tests.support.disks import Platter, lose_power
 from tests.support.file_operations import Died, counted
+from tests.support.raft.disks import Platter, lose_power
 
 CLUSTER, NODE = new_id(), new_id()
 

@@ -18,10 +18,10 @@ from raft.storage.frame import read_frames
 from raft.storage.header import read_header
 from raft.storage.keys import create_keys, load_keys
 from raft.storage.snapshot import SnapshotWriter
-from tests.support.disks import Platter, lose_power
 from tests.support.file_operations import Died, counted
-from tests.support.lone_member import LoneMember, load
-from tests.support.managers import cluster
+from tests.support.raft.disks import Platter, lose_power
+from tests.support.raft.lone_member import LoneMember, load
+from tests.support.raft.managers import cluster
 from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
 
 CLUSTER, NODE = new_id(), new_id()

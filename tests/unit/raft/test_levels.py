@@ -8,7 +8,7 @@ from core.errors import FailedPrecondition
 from core.levels import LEVEL
 from raft.levels import Levels
 from raft.messages import Message, PreVoteRequest, VoteRequest
-from tests.support.managers import cluster
+from tests.support.raft.managers import cluster
 
 
 def test_lowest_level_falls_while_an_older_member_joins() -> None:

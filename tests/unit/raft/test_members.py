@@ -18,7 +18,7 @@ from core.errors import (
 )
 from raft import Timing, wipe
 from raft.membership import Change, ChangePending
-from tests.support.managers import STEADY, Manager, cluster, commit, until, wait_until_applied
+from tests.support.raft.managers import STEADY, Manager, cluster, commit, until, wait_until_applied
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow

@@ -14,7 +14,7 @@ from raft.storage.header import Owner
 from raft.storage.seal import DataKey
 from raft.storage.snapshot import SnapshotWriter
 from raft.transport.snapshots import receive_snapshot
-from tests.support.managers import Manager, cluster, until
+from tests.support.raft.managers import Manager, cluster, until
 from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
 
 

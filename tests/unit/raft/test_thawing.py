@@ -10,7 +10,7 @@ import pytest
 
 from raft import Timing
 from raft.storage.snapshot import FILE
-from tests.support.managers import Notebook, cluster, until
+from tests.support.raft.managers import Notebook, cluster, until
 
 TIMING = replace(Timing(), snapshot_entries=20, keep_entries=2)
 COMMANDS = [b"%d" % number for number in range(40)]

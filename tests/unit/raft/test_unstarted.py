@@ -5,7 +5,7 @@ from pathlib import Path
 from core.model import Role
 from manager.state.store import Store
 from raft import open_member
-from tests.support.certificates import Issuer
+from tests.support.data.certificates import Issuer
 
 
 async def test_unstarted_member_can_be_stopped_and_opened_again(tmp_path: Path) -> None:

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.clock import ManualClock
-from tests.support.dispatcher import FakeManagers
-from tests.support.fake_executor import FakeExecutor
-from tests.support.no_published_ports import NoPublishedPorts
-from tests.support.warp import WarpLoop
+from tests.support.fakes.clock import ManualClock
+from tests.support.fakes.dispatcher import FakeManagers
+from tests.support.fakes.fake_executor import FakeExecutor
+from tests.support.fakes.no_published_ports import NoPublishedPorts
+from tests.support.fakes.warp import WarpLoop
 from worker.agent import Agent
 from worker.database import MemoryDatabase
 

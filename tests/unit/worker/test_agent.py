@@ -15,8 +15,8 @@ from core.model import TaskState
 from core.timing import AgentTiming
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
-from tests.support.fake_executor import FakeExecutor, Script
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.fakes.fake_executor import FakeExecutor, Script
 from worker.database import MemoryDatabase
 from worker.node_watch import ENGINE_GRACE, PERIOD
 from worker.session.keeper import LONGEST_PAUSE

@@ -8,7 +8,7 @@ from core.codec import decode, dump, encode
 from core.errors import Unavailable
 from core.model import NetworkAck, NetworkUpdate
 from core.model.routing import RoutedService, RouterChange, RouterTraffic, RouteTraffic
-from tests.support.recording_proxy import RecordingProxy
+from tests.support.fakes.recording_proxy import RecordingProxy
 from worker.network import NoNetworks
 
 WEB, API = RoutedService("web"), RoutedService("api")

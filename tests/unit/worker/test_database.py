@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from core.errors import Unavailable
 from core.model import ContainerStatus, TaskState, TaskStatus
 from core.timing import AgentTiming
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from tests.support.waiting import eventually
 from worker.database import SqliteDatabase
 

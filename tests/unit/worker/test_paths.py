@@ -9,7 +9,7 @@ import uvloop
 
 from core.linux.filesystems import filesystem_type
 from core.model import NodeVolumes, PathKind, PathOrder, PathState, Task
-from tests.support.path_specs import mounting
+from tests.support.data.path_specs import mounting
 from worker import paths
 from worker.executor import NoVolumeGuard
 from worker.paths import PathGuard, PathWatch, check_path

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from core.clock import SECOND
-from tests.support.kernel_files import CONTAINER, PID, write_v1, write_v2
+from tests.support.fakes.kernel_files import CONTAINER, PID, write_v1, write_v2
 from worker.usage.counters import Counters, Interface
 from worker.usage.reader import CounterReader, RunningContainer, read_machine
 

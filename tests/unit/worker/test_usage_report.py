@@ -7,7 +7,7 @@ import pytest
 from core.clock import SECOND
 from core.model import Resources
 from proto.usage_pb2 import Usage, UsageRequest
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from worker.usage.counters import Counters, Interface
 from worker.usage.report import report, total
 from worker.usage.sample import Machine, Sample, TaskCounters

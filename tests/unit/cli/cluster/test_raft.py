@@ -25,9 +25,9 @@ from pyswarm.daemon.node.state import StateDir
 from raft import Timing, codec
 from raft.algorithm import events as ev
 from raft.storage import state as storage
-from tests.support.certificates import Issuer
+from tests.support.data.certificates import Issuer
 from tests.support.file_operations import SECTOR, bad_sector
-from tests.support.lone_member import LoneMember, load
+from tests.support.raft.lone_member import LoneMember, load
 
 CLUSTER, NODE = new_id(), new_id()
 SECRET = "SWMTKN-1-a-secret-token"

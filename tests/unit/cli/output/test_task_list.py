@@ -4,8 +4,8 @@ import pytest
 
 from pyswarm.cli.output.task_list import Names, print_tasks
 from pyswarm.client.connection import Client
-from tests.support.dashboard_data import node, service, task
-from tests.support.recording_daemon import recording
+from tests.support.data.dashboard_data import node, service, task
+from tests.support.fakes.recording_daemon import recording
 
 
 def test_names_of_many_nodes_are_read_with_one_request(tmp_path: Path) -> None:

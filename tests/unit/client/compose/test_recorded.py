@@ -6,7 +6,7 @@ import pytest
 
 from pyswarm.client.compose.load import load
 from tests.compose.meaning import differences, of_compose, of_stack
-from tests.support.compose_recordings import ROOT, recordings, write_project
+from tests.support.data.compose_recordings import ROOT, recordings, write_project
 
 RECORDINGS = recordings()
 

@@ -4,7 +4,7 @@ from pyswarm.client.migration.copies import fixed_subnets, is_outdated, network_
 from pyswarm.client.migration.nodes import matching_nodes
 from pyswarm.client.migration.pins import Pins, pinned
 from pyswarm.client.stopping import resumed, stopped
-from tests.support.migration_states import cluster, copy_of, network, node, secret, service, state_of
+from tests.support.data.migration_states import cluster, copy_of, network, node, secret, service, state_of
 
 
 def matches(swarm, own):

@@ -5,7 +5,7 @@ from pyswarm.client.migration.notes import node_differences, notes, of_other_run
 from pyswarm.client.migration.status import status_rows
 from pyswarm.client.migration.steps import copy_steps, lines_of
 from pyswarm.client.stopping import stopped
-from tests.support.migration_states import copy_of, network, node, running, secret, service, state_of
+from tests.support.data.migration_states import copy_of, network, node, running, secret, service, state_of
 
 ENCRYPTED = {"encrypted": ""}
 

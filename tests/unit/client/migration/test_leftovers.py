@@ -8,7 +8,7 @@ from pyswarm.client.migration.leftovers import consequences, obstacles, stopping
 from pyswarm.client.migration.state import State
 from pyswarm.client.migration.steps import copy_steps
 from pyswarm.client.stopping import stopped
-from tests.support.migration_states import copy_of, node, running, secret, service, state_of
+from tests.support.data.migration_states import copy_of, node, running, secret, service, state_of
 
 WEB = service("web")
 STOPPED = {**WEB, "Spec": stopped(WEB["Spec"])}

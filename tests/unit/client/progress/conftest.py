@@ -1,7 +1,7 @@
 import pytest
 
 from pyswarm.client.progress.older_daemons import status_from
-from tests.support.statuses import managers_status
+from tests.support.data.statuses import managers_status
 
 
 @pytest.fixture(params=[managers_status, status_from], ids=["manager", "daemon of 0.3.0"])

@@ -8,7 +8,7 @@ from pyswarm.cli.output.progress import Bars, PlainLines
 from pyswarm.client.progress.convergence import Convergence
 from pyswarm.client.progress.older_daemons import status_from
 from pyswarm.client.progress.report import STATES, Line, Report
-from tests.support.statuses import managers_status
+from tests.support.data.statuses import managers_status
 
 NODES = [{"ID": "n1", "Status": {"State": "ready"}}, {"ID": "n2", "Status": {"State": "ready"}}]
 DOWN = [NODES[0], {"ID": "n2", "Status": {"State": "down"}}]

@@ -4,7 +4,7 @@ from pyswarm.cli.output.progress import Bars, PlainLines
 from pyswarm.client.progress.job import JobProgress
 from pyswarm.client.progress.report import Line, Report
 from pyswarm.client.texts.services import mode_and_replicas
-from tests.support.statuses import managers_status
+from tests.support.data.statuses import managers_status
 
 _number = count()
 NODES = [{"ID": name, "Status": {"State": "ready"}} for name in ("n1", "n2")]

@@ -6,7 +6,7 @@ import pytest
 
 from pyswarm.client.progress.report import MAX_IDLE_POLLS
 from pyswarm.client.progress.stack import ServiceProgress, report_of
-from tests.support.statuses import managers_status
+from tests.support.data.statuses import managers_status
 
 NODES = [{"ID": "n1", "Status": {"State": "ready"}}]
 

@@ -13,7 +13,7 @@ from core.docker.project_files import MAX_BYTES, ROOT
 from core.errors import FailedPrecondition, ResourceExhausted
 from pyswarm.client.project_files import archive
 from pyswarm.client.project_files.archive import Entry, Tree, measure, scan
-from tests.support.file_trees import ODD_NAMES
+from tests.support.data.file_trees import ODD_NAMES
 from worker.project_files.archive import unpack
 from worker.task_errors import TaskError
 

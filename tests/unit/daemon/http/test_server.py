@@ -8,8 +8,8 @@ import pytest
 from core.errors import FailedPrecondition
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
-from tests.support.api_server import serve
-from tests.support.fake_node import FakeNode
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.servers.api_server import serve
 
 
 @pytest.fixture

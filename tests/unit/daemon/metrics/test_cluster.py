@@ -19,8 +19,8 @@ from core.settings.labels import STACK
 from manager.diagnosis.counts import count_tasks
 from pyswarm.daemon.metrics.cluster import LeaderCollector, total_metrics
 from pyswarm.daemon.task_lookup import running_tasks
-from tests.support.small_cluster import spec
-from tests.support.volume_cluster import VolumeCluster, using
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.volume_cluster import VolumeCluster, using
 
 
 def samples(cluster: VolumeCluster) -> list:

@@ -16,11 +16,11 @@ from core.model.routing import RouterTraffic, RouteTraffic
 from manager.routing.traffic import TrafficTable
 from pyswarm.daemon.metrics.server import MetricsServer
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
-from tests.support.kernel_files import CONTAINER, PID, write_v2
+from tests.support.data.tasks import make_task
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.fakes.kernel_files import CONTAINER, PID, write_v2
+from tests.support.memory.route_world import SHOP, RouteWorld
 from tests.support.ports import free_port
-from tests.support.route_world import SHOP, RouteWorld
-from tests.support.tasks import make_task
 from worker.usage.meter import Meter
 from worker.usage.reader import CounterReader
 

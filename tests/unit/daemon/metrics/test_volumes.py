@@ -6,7 +6,7 @@ from core.clock import SECOND
 from core.model import LocalState, LocalVolume, NodeState, VolumeAction, VolumeJobKind
 from manager.routing.traffic import TrafficTable
 from pyswarm.daemon.metrics.volumes import volume_metrics
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.unit.daemon.metrics.test_server import observed, shown
 
 HOUR = 3600 * SECOND

@@ -12,7 +12,7 @@ import pytest
 
 from core.errors import OutOfSequence
 from core.model import Role
-from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -36,8 +36,8 @@ from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import BootstrapServicer, add_BootstrapServicer_to_server
 from pyswarm.daemon.node.addresses import bootstrap_address
 from pyswarm.daemon.node.enrollment import clock_difference, join
-from tests.support.certificates import DAY, Issuer
-from tests.support.clock import ManualClock
+from tests.support.data.certificates import DAY, Issuer
+from tests.support.fakes.clock import ManualClock
 
 NODE = "n" * 25
 

@@ -13,8 +13,8 @@ from pyswarm.daemon.node import local, member
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node_api import JoinRequest
 from pyswarm.daemon.wire.node import _message
-from tests.support.fake_executor import FakeExecutor
-from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.fakes.fake_executor import FakeExecutor
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 from worker import node_watch
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pyswarm.client.connection import Client
-from tests.support import engineless_daemon
 from tests.support.ports import free_port
+from tests.support.processes import engineless_daemon
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow

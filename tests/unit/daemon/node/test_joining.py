@@ -11,7 +11,7 @@ from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument, Unavailable
 from core.model import ClusterSpec
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from manager.state.log_keys import with_log_key
 from pyswarm.daemon.node import keychain as keychains
 from pyswarm.daemon.node.keychain import Keychain, load_keychain, new_keychain
 from raft import Locked as LogLocked
-from tests.support.certificates import Issuer
+from tests.support.data.certificates import Issuer
 
 FIRST, SECOND = b"1" * 32, b"2" * 32
 ISSUER = Issuer()

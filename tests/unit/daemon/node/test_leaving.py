@@ -24,8 +24,8 @@ from pyswarm.daemon.node import leaving, local
 from pyswarm.daemon.node.leaving import wipe_state
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
-from tests.support.certificates import Issuer
-from tests.support.fake_engine import FakeEngine
+from tests.support.data.certificates import Issuer
+from tests.support.fakes.fake_engine import FakeEngine
 from tests.support.ports import free_port
 from worker.executor import tmpfs
 from worker.executor.docker import containers

@@ -19,7 +19,7 @@ from pyswarm.daemon.node.addresses import HostPort
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 from pyswarm.daemon.node_api import AlreadyInSwarm, InitRequest, JoinRequest, LocalNode, NotInSwarm, NotManager
-from tests.support.certificates import Issuer
+from tests.support.data.certificates import Issuer
 
 MEMBERSHIP = Membership("192.0.2.1", "")
 

@@ -19,7 +19,7 @@ from pyswarm.daemon.node import recovery as local_recovery
 from pyswarm.daemon.node_api import InitRequest, JoinRequest, NotLocked, NotManager, RestoreRequest, SwarmLocked
 from raft import Locked as LogLocked
 from raft import inspect_log
-from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ import pytest
 
 from pyswarm.daemon.node import addresses, local
 from pyswarm.daemon.node_api import JoinRequest
-from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -23,8 +23,8 @@ from manager.state.backup import sealed
 from pyswarm.daemon.node import recovery as local_recovery
 from pyswarm.daemon.node.state import NODE_FILE, StateDir
 from pyswarm.daemon.node_api import AlreadyInSwarm, InitRequest, JoinRequest, NotManager, RestoreRequest
-from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.saved_credentials import load_credentials
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

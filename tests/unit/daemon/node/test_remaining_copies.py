@@ -8,7 +8,7 @@ from core.model import CopyKind
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.leaving import remaining_copies
 from pyswarm.daemon.node.state import StateDir
-from tests.support.fake_engine import FakeEngine
+from tests.support.fakes.fake_engine import FakeEngine
 from worker.volumes.disk import Disk
 from worker.volumes.engine import VolumesFolder
 from worker.volumes.rules import Marker

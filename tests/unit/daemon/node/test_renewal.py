@@ -30,8 +30,8 @@ from identity.root import BACKDATE, cross_sign, issue
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAServicer, add_NodeCAServicer_to_server
 from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers, renewal_time
-from tests.support.certificates import DAY, HOUR, Issuer
-from tests.support.clock import ManualClock
+from tests.support.data.certificates import DAY, HOUR, Issuer
+from tests.support.fakes.clock import ManualClock
 from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import eventually
 

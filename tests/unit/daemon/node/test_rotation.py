@@ -18,8 +18,8 @@ from identity.credentials import Credentials
 from identity.root import create_root
 from manager.control import Rotations
 from pyswarm.daemon.node_api import JoinRequest
-from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.saved_credentials import load_credentials
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from core.errors import NotFound
 from core.model import Config, ConfigSpec, Secret, SecretSpec
 from manager.state.backup import sealed
 from pyswarm.daemon.node_api import RestoreRequest
-from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
 PASSPHRASE = "correct horse battery staple"

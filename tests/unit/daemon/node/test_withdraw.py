@@ -14,7 +14,7 @@ from identity.credentials import Credentials
 from proto import control_pb2 as pb
 from proto.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from pyswarm.daemon.node.enrollment import withdraw
-from tests.support.certificates import Issuer
+from tests.support.data.certificates import Issuer
 
 UNREACHABLE = "127.0.0.1:1"
 

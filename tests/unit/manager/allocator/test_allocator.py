@@ -25,7 +25,7 @@ from core.model import (
 )
 from manager.allocator import Allocator
 from manager.allocator.ports import FIRST_AUTOMATIC, LAST_AUTOMATIC
-from tests.support.stage import Stage
+from tests.support.memory.stage import Stage
 
 
 def port(target: int, published: int = 0, mode: PublishMode = PublishMode.INGRESS, name: str = "") -> PortConfig:

@@ -7,7 +7,7 @@ import pytest
 from core.ids import is_id
 from core.model import Cluster, Network, Node, NodeDescription, NodeStatus, Subnet
 from manager.allocator import Allocator
-from tests.support.stage import Stage
+from tests.support.memory.stage import Stage
 from tests.unit.manager.allocator.test_networks import INGRESS, network, put, service, subnets, virtual_ips
 
 

@@ -24,7 +24,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.allocator import Allocator
-from tests.support.stage import Stage
+from tests.support.memory.stage import Stage
 
 INGRESS = Network(id="ingress", spec=NetworkSpec(name="ingress", ingress=True))
 SMALL = Subnet("192.168.7.0/29")

@@ -12,8 +12,8 @@ from manager.allocator.allocator import NO_INGRESS
 from manager.control.networks import remove_network
 from manager.queries.ingress_network import route_address
 from manager.scheduler.verdicts import objections_on
-from tests.support.router_world import SHOP, routing_node
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.router_world import SHOP, routing_node
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 PUBLISHED = replace(spec(2), endpoint=EndpointSpec(ports=(PortConfig(target_port=80, published_port=8000),)))
 

@@ -18,9 +18,9 @@ from identity.model import NodeIdentity
 from manager.ca import authorize, with_removed_node
 from manager.state.store import Store
 from proto import access_pb2
-from tests.support.certificates import DAY, EverythingServed, Issuer, Method, all_methods, call, serving
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.data.certificates import DAY, EverythingServed, Issuer, Method, all_methods, call, serving
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 
 MANAGER, WORKER, REMOVED = "m" * 25, "w" * 25, "r" * 25
 METHODS = [method for method in all_methods() if required_access(method.path) != access_pb2.ANYONE]

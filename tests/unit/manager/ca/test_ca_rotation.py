@@ -16,8 +16,8 @@ from identity.tokens import parse_token
 from manager.ca import begin_rotation, new_cluster, only_root, signing
 from manager.ca.rotation import BATCH, RootRotator, finish_rotation, next_batch, waiting_nodes
 from manager.ca.signing import reissue
-from tests.support.certificates import Issuer
-from tests.support.stage import Stage
+from tests.support.data.certificates import Issuer
+from tests.support.memory.stage import Stage
 
 NOW = 1_700_000_000 * SECOND
 NEW, NEW_KEY = create_root(NOW)

@@ -26,9 +26,9 @@ from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, fi
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import BootstrapStub, NodeCAStub, add_NodeCAServicer_to_server
 from raft import Leadership
-from tests.support.certificates import DAY
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.data.certificates import DAY
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 
 
 @dataclass

@@ -18,9 +18,9 @@ from identity.tokens import new_token, parse_token
 from manager.ca import first_manager, new_cluster, rotate_tokens, with_removed_node
 from manager.ca.signing import Issued, admit, reissue, renew
 from manager.state.store import Store
-from tests.support.certificates import DAY, HOUR
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.data.certificates import DAY, HOUR
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 
 CSR = new_key_and_csr()[1]
 NODE = "n" * 25

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.support.control_world import ControlWorld
-from tests.support.routed_cluster import Cluster, made_cluster
+from tests.support.memory.control_world import ControlWorld
+from tests.support.memory.routed_cluster import Cluster, made_cluster
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from core.settings.autoscale import MEMORY_WARNING
 from core.settings.routes import route_labels
 from core.settings.volumes import PLACEMENT
 from manager.workloads.autoscaler.checks import autoscale_warnings, check_autoscale
-from tests.support.control_world import ControlWorld, make_spec
+from tests.support.memory.control_world import ControlWorld, make_spec
 
 RANGE, CPU, MEMORY, REQUESTS = (f"pyswarm.autoscale{key}" for key in ("", ".cpu", ".memory", ".requests"))
 LABELS = {RANGE: "2-10", CPU: "0.5"}

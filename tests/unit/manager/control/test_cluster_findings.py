@@ -16,9 +16,9 @@ from core.model import (
 from core.model.status import NodeReport, ReportCode
 from manager.diagnosis import Code, Severity, of_service
 from manager.diagnosis.cluster import merged, of_managers, of_objects
-from tests.support.small_cluster import spec
-from tests.support.stage import make_node
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.stage import make_node
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 
 def report(cluster: VolumeCluster, node_id: str, *reports: NodeReport) -> None:

@@ -12,7 +12,7 @@ from core.model import RootCA
 from identity.root import create_root
 from manager.control import Rotations
 from manager.control.api import NO_ROTATIONS
-from tests.support.control_world import ControlWorld
+from tests.support.memory.control_world import ControlWorld
 
 
 @pytest.fixture

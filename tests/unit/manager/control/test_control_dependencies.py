@@ -18,8 +18,8 @@ from core.model import (
     Task,
     UpdateState,
 )
-from tests.support.control_world import ControlWorld
-from tests.support.secrets_and_configs import KINDS, UNDER_WAY, create, get, make, refused, set_state, using
+from tests.support.memory.control_world import ControlWorld
+from tests.support.memory.secrets_and_configs import KINDS, UNDER_WAY, create, get, make, refused, set_state, using
 
 
 @pytest.fixture

@@ -35,8 +35,8 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from tests.support.control_world import ControlWorld, make_spec
-from tests.support.explaining import GIB, create, put
+from tests.support.memory.control_world import ControlWorld, make_spec
+from tests.support.memory.explaining import GIB, create, put
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from core.model import (
     UpdateConfig,
 )
 from manager.control import TaskCounts
-from tests.support.control_world import ControlWorld, make_spec
+from tests.support.memory.control_world import ControlWorld, make_spec
 
 JOB, GLOBAL_JOB = ServiceMode.REPLICATED_JOB, ServiceMode.GLOBAL_JOB
 

@@ -7,7 +7,7 @@ import pytest
 from core.errors import InvalidArgument, NotFound
 from core.model import ContainerSpec, NodeSpec, Role, Service, ServiceMode, Task, TaskSpec, TaskState
 from manager.control.filters import has_labels
-from tests.support.control_world import ControlWorld
+from tests.support.memory.control_world import ControlWorld
 
 WEB_TASK = TaskSpec(container=ContainerSpec(image="nginx", labels={"tier": "front"}))
 

@@ -16,7 +16,7 @@ from core.model import (
     TaskSpec,
 )
 from core.model.network import ENCRYPTED, MTU
-from tests.support.control_world import ControlWorld, ingress
+from tests.support.memory.control_world import ControlWorld, ingress
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import FailedPrecondition, NotFound, OutOfSequence
 from core.model import Availability, ManagerStatus, Node, NodeSpec, NodeState, Reachability, Role, TaskState
-from tests.support.control_world import ControlWorld
+from tests.support.memory.control_world import ControlWorld
 
 DAY = 86_400 * SECOND
 

@@ -28,8 +28,8 @@ from manager.control.calls import LeaderCalls
 from manager.state.store import KINDS
 from proto import control_pb2 as pb
 from raft import Member
-from tests.support import routed_cluster
-from tests.support.control_world import ControlWorld
+from tests.support.memory import routed_cluster
+from tests.support.memory.control_world import ControlWorld
 
 TARGET = BackupTarget(spec=BackupTargetSpec("offsite", {"a": "b"}, "/mnt/backups", "keys"))
 PIN = VolumeCommand(VolumeAction.UPDATE, "data", labels={PLACEMENT: "pin"})

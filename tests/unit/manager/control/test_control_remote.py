@@ -31,8 +31,8 @@ from manager.control.api import Rotations
 from proto.control_pb2 import LogsRequest
 from proto.control_pb2_grpc import ControlStub
 from raft import Leadership
-from tests.support.control_world import ControlWorld, make_spec
-from tests.support.routed_cluster import Cluster
+from tests.support.memory.control_world import ControlWorld, make_spec
+from tests.support.memory.routed_cluster import Cluster
 
 
 async def test_changes_are_made_on_the_leader(cluster: Cluster, world: ControlWorld):

@@ -8,9 +8,9 @@ from core.errors import NoQuorum, NotLeader, Unavailable, UnknownOutcome
 from core.ids import new_id
 from core.model import LogOptions
 from raft import Leadership
-from tests.support.control_world import ControlWorld, make_spec
-from tests.support.managers import Authority
-from tests.support.routed_cluster import Cluster, Leader
+from tests.support.memory.control_world import ControlWorld, make_spec
+from tests.support.memory.routed_cluster import Cluster, Leader
+from tests.support.raft.managers import Authority
 
 
 def waits(**seconds: float) -> pytest.MarkDecorator:

@@ -29,7 +29,7 @@ from core.model import (
 )
 from manager.control import TaskCounts
 from manager.state.store import Event, EventKind
-from tests.support.control_world import ControlWorld, host, ingress, make_spec
+from tests.support.memory.control_world import ControlWorld, host, ingress, make_spec
 
 
 @pytest.fixture

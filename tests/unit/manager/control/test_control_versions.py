@@ -15,8 +15,8 @@ from core.model import (
     UpdateState,
 )
 from core.model.secrets_and_configs import references_of
-from tests.support.control_world import ControlWorld
-from tests.support.secrets_and_configs import KINDS, UNDER_WAY, create, get, refused, set_state, used_by, using
+from tests.support.memory.control_world import ControlWorld
+from tests.support.memory.secrets_and_configs import KINDS, UNDER_WAY, create, get, refused, set_state, used_by, using
 
 
 @pytest.fixture

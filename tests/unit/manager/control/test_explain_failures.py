@@ -29,8 +29,8 @@ from core.model import (
 )
 from manager.state.store import Transaction
 from manager.state.version_skew import unsupported_ports
-from tests.support.control_world import ControlWorld
-from tests.support.explaining import create, put
+from tests.support.memory.control_world import ControlWorld
+from tests.support.memory.explaining import create, put
 
 NEVER, ONCE = RestartPolicy(condition=RestartCondition.NONE), RestartPolicy(max_attempts=1)
 

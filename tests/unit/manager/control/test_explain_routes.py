@@ -13,7 +13,7 @@ from manager.diagnosis import Code, Finding, RouteCheck, Severity
 from manager.diagnosis.containers import with_facts
 from manager.diagnosis.route_check import answers, url_of
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
-from tests.support.route_world import DAY, SHOP, RouteWorld
+from tests.support.memory.route_world import DAY, SHOP, RouteWorld
 
 ERROR, WARNING, PROGRESS, NOTE = Severity
 UNISSUED = {"chain": b"", "names": (), "not_after": 0}

@@ -6,8 +6,8 @@ from manager.diagnosis.service import of_service
 from manager.queries.finding import Severity
 from pyswarm.client.stopping import stopped
 from pyswarm.daemon.wire.service import read_service_spec
-from tests.support.migration_states import service
-from tests.support.small_cluster import SmallCluster
+from tests.support.data.migration_states import service
+from tests.support.memory.small_cluster import SmallCluster
 
 
 def findings(spec):

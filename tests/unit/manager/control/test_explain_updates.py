@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from core.model import Explanation, Placement, Service, ServiceSpec, TaskState, UpdateConfig, UpdateOrder
 from manager.control.explain import Scratch, explain_service, explain_task
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 
 def start_first(image: str, **rest: object) -> ServiceSpec:

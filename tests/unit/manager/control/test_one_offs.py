@@ -8,8 +8,8 @@ from core.errors import FailedPrecondition, InvalidArgument
 from core.levels import LEVEL
 from core.model import NodeState, Service, ServiceSpec, TaskState, Volume
 from manager.workloads.one_offs import check_no_second_writer, one_off_spec
-from tests.support.small_cluster import spec
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from core.model import NodeDescription, Protocol
 from core.settings.proxy_protocol import LABEL, proxy_versions
 from manager.state.version_skew import check_known
 from proto import control_pb2 as pb
-from tests.support.control_world import ControlWorld, host, ingress
+from tests.support.memory.control_world import ControlWorld, host, ingress
 
 
 @pytest.fixture

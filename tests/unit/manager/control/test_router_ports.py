@@ -10,8 +10,8 @@ from core.model import Protocol, PublishMode, ServiceSpec
 from manager.control import services
 from manager.routing.route_checks import check_stack_routes
 from manager.routing.settings import router_service
-from tests.support.router_cluster import RouterCluster, publishing, routed
-from tests.support.small_cluster import spec
+from tests.support.memory.router_cluster import RouterCluster, publishing, routed
+from tests.support.memory.small_cluster import spec
 
 FORMS = [{}, {"publish_mode": PublishMode.HOST}, {"host_ip": "192.0.2.1"}]
 

@@ -13,7 +13,7 @@ from core.settings.labels import STACK
 from core.settings.routes import route_labels, valid_routes
 from manager.state.version_skew import check_known
 from proto import control_pb2 as pb
-from tests.support.control_world import ControlWorld, make_spec
+from tests.support.memory.control_world import ControlWorld, make_spec
 
 SHOP = Route("shop.test", port=80)
 WILDCARD = Route("*.shop.test", port=80)

@@ -22,8 +22,8 @@ from core.settings.labels import STACK
 from core.settings.sidecars import SHARES, SIDECAR_OF, Sidecar, sidecar_of
 from manager.control import services
 from manager.state.store.level import TooNew
-from tests.support.groups import GroupCluster, sidecar
-from tests.support.small_cluster import spec
+from tests.support.memory.groups import GroupCluster, sidecar
+from tests.support.memory.small_cluster import spec
 
 COMPLETED = ServiceDependency("web", DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY)
 

@@ -11,7 +11,7 @@ from manager.diagnosis import Code, Phase, status_of
 from manager.diagnosis.known import KnownFindings
 from pyswarm.client.progress.report import Rejections
 from pyswarm.daemon.wire.explanation import show_status
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 NEVER = RestartPolicy(RestartCondition.NONE)
 

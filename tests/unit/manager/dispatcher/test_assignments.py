@@ -7,7 +7,7 @@ from core.model import Task, TaskState, TaskStatus
 from manager.dispatcher.assignments import NodeAssignments
 from manager.state.store import Store, Transaction
 from proto import dispatcher_pb2 as pb
-from tests.support.leading import make_task
+from tests.support.memory.leading import make_task
 
 
 class Node:

@@ -7,7 +7,7 @@ from core.model import NodeDescription, Role, TaskState, TaskStatus
 from identity.model import NodeIdentity
 from manager.dispatcher.inbox import MAX_STATUSES
 from proto import dispatcher_pb2 as pb
-from tests.support.leading import leading, make_task
+from tests.support.memory.leading import leading, make_task
 from tests.support.waiting import eventually
 
 

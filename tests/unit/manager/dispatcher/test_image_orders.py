@@ -11,8 +11,8 @@ from core.codec import decode, encode
 from core.docker.images import engine_name, reference_of, ticket_for
 from core.model import ContainerSpec, Image, ImageOrders, ImageStatus, NodeDescription, NodeImages, TaskSpec, TaskState
 from proto import dispatcher_pb2 as pb
-from tests.support.leading import FakeAgent, Leader, leading, make_service, make_task
-from tests.support.stored_images import image_spec, push_to
+from tests.support.memory.leading import FakeAgent, Leader, leading, make_service, make_task
+from tests.support.memory.stored_images import image_spec, push_to
 from tests.support.waiting import eventually
 
 SPEC = image_spec("web", 1)

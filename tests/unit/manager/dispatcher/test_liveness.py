@@ -15,8 +15,8 @@ from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.writes import WriteQueue
 from manager.server.config import TIMING
 from manager.state.store import Store
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 from tests.support.waiting import eventually
 
 T0 = 1_000 * SECOND

@@ -20,7 +20,7 @@ from core.model import (
 from manager.networks import acks
 from manager.state.store import Transaction
 from proto import dispatcher_pb2 as pb
-from tests.support.leading import FakeAgent, Leader, leading, make_task
+from tests.support.memory.leading import FakeAgent, Leader, leading, make_task
 from tests.support.waiting import eventually
 
 OVERLAY = NodeDescription("host", network_features=("overlay",))

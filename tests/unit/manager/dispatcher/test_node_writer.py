@@ -12,9 +12,9 @@ from core.model import Node, NodeDescription
 from manager.dispatcher import nodes
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, WriteQueue
 from proto import dispatcher_pb2 as pb
-from tests.support.clock import ManualClock
-from tests.support.leading import leading
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.leading import leading
+from tests.support.memory.one_manager import OneManager
 from tests.support.waiting import eventually
 
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from core.model import Meta, Node, NodeState, NodeStatus, TaskState
 from manager.dispatcher.orphans import LIMIT, MAX_WRITES, Orphans
-from tests.support.leading import make_task
-from tests.support.stage import Stage
+from tests.support.memory.leading import make_task
+from tests.support.memory.stage import Stage
 
 DOWN = NodeStatus(NodeState.DOWN)
 READY = NodeStatus(NodeState.READY)

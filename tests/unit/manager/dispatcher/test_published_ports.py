@@ -16,7 +16,7 @@ from core.model import (
 )
 from manager.networks import acks
 from proto import dispatcher_pb2 as pb
-from tests.support.leading import WEB, leading, make_service, make_task
+from tests.support.memory.leading import WEB, leading, make_service, make_task
 from tests.support.waiting import eventually
 
 

@@ -29,11 +29,11 @@ from core.model.routing import RouteError, RouterProxy
 from core.timing import AgentTiming
 from manager.networks import acks
 from manager.networks.ingress_state import IngressTable
-from tests.support.fake_executor import FakeExecutor
-from tests.support.leading import WEB, Leader, leading, make_service, make_task
-from tests.support.no_published_ports import NoPublishedPorts
-from tests.support.recording_proxy import RecordingProxy
-from tests.support.router_world import INGRESS, SHOP, put_all, routed_service, router_task, server_task
+from tests.support.fakes.fake_executor import FakeExecutor
+from tests.support.fakes.no_published_ports import NoPublishedPorts
+from tests.support.fakes.recording_proxy import RecordingProxy
+from tests.support.memory.leading import WEB, Leader, leading, make_service, make_task
+from tests.support.memory.router_world import INGRESS, SHOP, put_all, routed_service, router_task, server_task
 from tests.support.waiting import eventually
 from worker.agent import Agent
 from worker.database import MemoryDatabase

@@ -13,9 +13,9 @@ from manager.dispatcher.nodes import MAX_PORT_ERRORS, MAX_TEXT, with_port_errors
 from manager.dispatcher.writes import WriteQueue
 from manager.state.store import Transaction
 from raft import MAX_COMMAND
-from tests.support.clock import ManualClock
-from tests.support.leading import WEB, leading, make_service, make_task
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.leading import WEB, leading, make_service, make_task
+from tests.support.memory.one_manager import OneManager
 from tests.support.waiting import eventually
 
 

@@ -16,7 +16,7 @@ from manager.dispatcher.nodes import MAX_DESCRIPTION, host_of, read_register, re
 from manager.dispatcher.reports import MAX_TEXT, read_report, record_statuses
 from manager.state.store import Store, Transaction
 from proto import dispatcher_pb2 as pb
-from tests.support.leading import make_task
+from tests.support.memory.leading import make_task
 
 RUNNING = TaskStatus(SECOND, TaskState.RUNNING, "started", container=ContainerStatus("c", address="172.17.0.2"))
 

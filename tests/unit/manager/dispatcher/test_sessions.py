@@ -30,8 +30,8 @@ from manager.dispatcher import leader_term
 from manager.state.store import Transaction
 from proto import dispatcher_pb2 as pb
 from raft import Leadership, Member
-from tests.support.clock import ManualClock
-from tests.support.leading import Leader, leading, make_task
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.leading import Leader, leading, make_task
 from tests.support.waiting import eventually
 
 

@@ -13,8 +13,8 @@ from core.codec import encode
 from core.errors import NotLeader, Unavailable
 from core.model import Node, NodeDescription, NodeState, NodeStatus, TaskState
 from proto import dispatcher_pb2 as pb
-from tests.support.clock import ManualClock
-from tests.support.leading import leading, make_service, make_task
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.leading import leading, make_service, make_task
 from tests.support.waiting import eventually
 
 DESCRIPTION = NodeDescription(hostname="host")

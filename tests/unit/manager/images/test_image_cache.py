@@ -27,8 +27,8 @@ from manager.images.downloads import ImageDownloads
 from manager.images.holders import next_holders, wanted_copies
 from manager.images.node_orders import NodeImageOrders
 from manager.images.usage import unused_images
-from tests.support.leading import Leader, leading, make_service, make_task
-from tests.support.pushes import build_of
+from tests.support.data.pushes import build_of
+from tests.support.memory.leading import Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
 
 DIGEST = "sha256:" + "a" * 64

@@ -35,9 +35,9 @@ from manager.images.keeper import CLEAN_UP_DELAY
 from manager.images.orders import order_for, record_status
 from manager.images.usage import users_by_image
 from pyswarm.daemon.metrics.images import image_metrics
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
-from tests.support.stored_images import image_spec, push_to, report_copies
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
+from tests.support.memory.stored_images import image_spec, push_to, report_copies
 
 CLEAN_UP = (MIN_AGE + 2 * CLEAN_UP_DELAY) / SECOND
 

@@ -8,7 +8,7 @@ from core.errors import FailedPrecondition, NotFound, PermissionDenied
 from core.model import AttachedContainer, Network, NetworkAddress, NetworkReference, NetworkSpec, Node, Subnet
 from manager.networks.attachments import Reported, attach, detach, report
 from manager.networks.network_entries import peers_of_container
-from tests.support.memory_cluster import MemoryCluster
+from tests.support.memory.memory_cluster import MemoryCluster
 
 SMALL = Subnet("10.8.0.0/29")
 """A subnet with 5 addresses for containers."""

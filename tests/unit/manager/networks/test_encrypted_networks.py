@@ -34,9 +34,9 @@ from manager.queries.ingress_network import create_ingress_network
 from manager.queries.tasks import LOST_ENCRYPTION
 from manager.scheduler.verdicts import verdicts
 from pyswarm.daemon.metrics.cluster import LeaderCollector
-from tests.support.router_world import SHOP
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.router_world import SHOP
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 PROBLEM = "the kernel has no WireGuard"
 

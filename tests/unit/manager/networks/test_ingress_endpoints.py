@@ -15,7 +15,7 @@ from core.model import (
 )
 from manager.networks.network_state import Effect
 from tests.support.instructions import count_instructions
-from tests.support.network_world import INGRESS, OVERLAY, World, node, peer, task
+from tests.support.memory.network_world import INGRESS, OVERLAY, World, node, peer, task
 
 SAMPLES = node("m1"), node("m2")
 """The nodes with the lowest ids, whose endpoints all nodes receive."""

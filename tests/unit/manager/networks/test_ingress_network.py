@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from manager.server.levels import LevelKeeper
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 
 
 @pytest.mark.parametrize(("supported", "networks"), [(2, []), (3, ["ingress"])])

@@ -27,7 +27,7 @@ from core.transport.port_table import PortTable
 from manager.networks import change_log
 from manager.networks.ingress_state import Change, IngressTable, NodePorts
 from manager.state.store import Kind, Store
-from tests.support.leading import WEB, make_service, make_task
+from tests.support.memory.leading import WEB, make_service, make_task
 
 READY = NodeStatus(NodeState.READY, "", "10.0.0.1")
 

@@ -30,7 +30,7 @@ from core.model import (
     TaskState,
 )
 from manager.networks import change_log, network_log, network_state
-from tests.support.network_world import BACK, FRONT, INGRESS, OVERLAY, World, node, peer, task
+from tests.support.memory.network_world import BACK, FRONT, INGRESS, OVERLAY, World, node, peer, task
 
 
 def test_node_receives_only_the_networks_of_its_unfinished_tasks() -> None:

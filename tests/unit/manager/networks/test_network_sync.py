@@ -26,7 +26,7 @@ from core.model import (
 from manager.networks.network_feed import BROADCAST_PAUSE, NEW_SERVICE_DELAY, NetworkSync
 from manager.networks.network_state import NodeNetworks
 from manager.state.store import Store
-from tests.support.clock import ManualClock
+from tests.support.fakes.clock import ManualClock
 
 NODES = 500
 INGRESS = Network("ing", spec=NetworkSpec("ingress", ingress=True), vni=4098, subnets=(Subnet("10.255.0.0/16"),))

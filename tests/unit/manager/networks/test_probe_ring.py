@@ -6,7 +6,7 @@ from random import Random
 from core.model import NetworkPeer, Node, NodeDescription, NodeState, Task
 from core.model.network import PROBES
 from core.model.tunnels import WIREGUARD
-from tests.support.network_world import INGRESS, World, node, task
+from tests.support.memory.network_world import INGRESS, World, node, task
 
 
 def probing(name: str, state: NodeState = NodeState.READY) -> Node:

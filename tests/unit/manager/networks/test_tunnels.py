@@ -11,7 +11,7 @@ from core.model.tunnels import ADDRESSES, WIREGUARD, Tunnel, TunnelReport
 from manager.allocator.tunnels import check_report, with_report, with_switch
 from manager.networks.acks import Acks
 from manager.networks.key_rotation import SWITCH_LIMIT, KeyRotations
-from tests.support.network_world import BACK, FRONT, INGRESS, World, node, peer, task
+from tests.support.memory.network_world import BACK, FRONT, INGRESS, World, node, peer, task
 
 ABLE = NodeDescription("host", network_features=("overlay", WIREGUARD))
 A, B, C, D = (bytes([number]) * 32 for number in range(1, 5))

@@ -19,8 +19,8 @@ from core.model import (
     ServiceMode,
     TaskState,
 )
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 SSD = Placement(("node.labels.disk==ssd",))
 

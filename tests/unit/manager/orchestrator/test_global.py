@@ -22,8 +22,8 @@ from core.model import (
     UpdateConfig,
     UpdateState,
 )
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 GLOBAL = ServiceMode.GLOBAL
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from core.model import FailureAction, ServiceMode, TaskState, UpdateConfig, UpdateOrder, UpdateState
-from tests.support.groups import GroupCluster, sidecar
-from tests.support.small_cluster import spec
+from tests.support.memory.groups import GroupCluster, sidecar
+from tests.support.memory.small_cluster import spec
 
 ORDERS = pytest.mark.parametrize("order", UpdateOrder)
 NEW_LEADERS = pytest.mark.parametrize("new_leaders", [False, True])

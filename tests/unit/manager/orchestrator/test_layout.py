@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from core.model import Availability, NodeSpec, Placement, Service, Task, TaskState, TaskStatus
 from manager.orchestrator.layout import Layout, Loads, Move
 from manager.state.store import Store, Transaction
-from tests.support.small_cluster import spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.stage import make_node
 
 RACK = ("node.labels.zone",)
 

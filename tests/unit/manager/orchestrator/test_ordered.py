@@ -22,8 +22,8 @@ from core.model import (
 )
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
 from manager.control.validation import validate_service_spec
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.updating import new_tasks, status
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.updating import new_tasks, status
 
 LABEL = "pyswarm.ordered"
 AT_ONCE = UpdateConfig(parallelism=0)

@@ -24,7 +24,7 @@ from core.model import (
     UpdateOrder,
 )
 from manager.state.store import EventKind
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 
 def fail_slot(cluster: SmallCluster, service_id: str, slot: int) -> None:

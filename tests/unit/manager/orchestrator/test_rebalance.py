@@ -21,8 +21,8 @@ from core.model import (
     UpdateOrder,
 )
 from manager.control import services
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 STOP_FIRST, START_FIRST = UpdateOrder
 CPU = 10**9

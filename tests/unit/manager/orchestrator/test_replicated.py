@@ -7,7 +7,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Availability, Node, NodeState, RestartCondition, RestartPolicy, Task, TaskState
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 NO_DELAY = RestartPolicy(delay=0)
 

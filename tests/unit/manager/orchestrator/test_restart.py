@@ -15,7 +15,7 @@ from core.model import (
     Task,
     TaskState,
 )
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 
 def fail(cluster: SmallCluster, service_id: str, state: TaskState = TaskState.FAILED) -> Task:

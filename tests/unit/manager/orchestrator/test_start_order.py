@@ -19,7 +19,7 @@ from core.model import (
 )
 from manager.orchestrator.start_conditions import wait_reason
 from manager.state.store import Transaction
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 STARTED = DependencyCondition.SERVICE_STARTED
 HEALTHY = DependencyCondition.SERVICE_HEALTHY

@@ -27,8 +27,8 @@ from core.model import (
     UpdateStatus,
 )
 from manager.orchestrator.rollout import Rollout
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 
 @pytest.fixture

@@ -27,8 +27,8 @@ from core.model import (
     UpdateState,
 )
 from manager.orchestrator.update_status import state_of
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.updating import new_tasks, status
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.updating import new_tasks, status
 
 NEVER = RestartPolicy(condition=RestartCondition.NONE)
 AT_ONCE = RestartPolicy(delay=0)

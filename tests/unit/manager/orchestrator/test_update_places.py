@@ -24,9 +24,9 @@ from core.model import (
     UpdateState,
 )
 from manager.orchestrator.rollout import PLACEMENT_LIMIT
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
-from tests.support.updating import new_tasks, status
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
+from tests.support.memory.updating import new_tasks, status
 
 START_FIRST = UpdateConfig(order=UpdateOrder.START_FIRST)
 STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)

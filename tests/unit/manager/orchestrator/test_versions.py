@@ -25,7 +25,7 @@ from core.model import (
     UpdateState,
 )
 from manager.control import secrets_and_configs
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 KINDS: list[SecretOrConfigKind] = [Secret, Config]
 

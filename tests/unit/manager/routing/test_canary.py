@@ -36,8 +36,8 @@ from manager.queries.ingress_network import create_ingress_network
 from manager.routing.canary import tasks_for, too_many_aborts, too_many_errors
 from manager.routing.canary_checks import MAX_REPLICAS, check_canary, promote_service
 from manager.routing.traffic import ServiceTraffic
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 ROUTE = route_labels([Route("shop.test", port=80)])
 

@@ -24,9 +24,9 @@ from manager.routing.image_maker import RouterImageMaker
 from manager.routing.router_keeper import problem_of
 from manager.routing.settings import change_router, router_of, router_service
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.fake_node import FakeNode
-from tests.support.memory_cluster import MemoryCluster
-from tests.support.router_cluster import RouterCluster, routed
+from tests.support.fakes.fake_node import FakeNode
+from tests.support.memory.memory_cluster import MemoryCluster
+from tests.support.memory.router_cluster import RouterCluster, routed
 from tests.support.waiting import eventually
 from worker.images.downloads import Downloads
 from worker.images.store import BlobStore

@@ -26,8 +26,8 @@ from manager.queries.nodes import is_usable
 from manager.routing.image import Build, is_upgrade
 from manager.routing.router_keeper import problem_of
 from manager.routing.settings import change_router, router_of, router_service
-from tests.support.router_cluster import RouterCluster, publishing, routed
-from tests.support.small_cluster import spec
+from tests.support.memory.router_cluster import RouterCluster, publishing, routed
+from tests.support.memory.small_cluster import spec
 
 
 def test_router_exists_from_the_first_route_to_the_last() -> None:

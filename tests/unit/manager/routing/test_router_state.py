@@ -28,7 +28,7 @@ from manager.routing.feed import RouterSync
 from manager.routing.router_state import NodeRouter
 from manager.routing.settings import ROUTER_ID
 from manager.state.store import Kind, Store, Transaction, encode_entry
-from tests.support.router_world import (
+from tests.support.memory.router_world import (
     INGRESS,
     SHOP,
     put_all,

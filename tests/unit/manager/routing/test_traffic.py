@@ -10,7 +10,7 @@ from core.model.routing import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus
 from core.settings.routes import ROUTER_RUNTIME
 from manager.routing.traffic import ServiceTraffic, TrafficTable
-from tests.support.control_world import ControlWorld
+from tests.support.memory.control_world import ControlWorld
 
 SHOP = {"pyswarm.route.1.host": "shop.test", "pyswarm.route.1.port": "80"}
 API = {"pyswarm.route.2.host": "shop.test", "pyswarm.route.2.path": "/api", "pyswarm.route.2.port": "80"}

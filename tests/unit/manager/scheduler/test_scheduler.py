@@ -10,8 +10,8 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Availability, Node, NodeSpec, NodeState, Platform, Service, Task, TaskState
-from tests.support.scheduling import Scheduling, waiting_task
-from tests.support.stage import make_node
+from tests.support.memory.scheduling import Scheduling, waiting_task
+from tests.support.memory.stage import make_node
 
 
 def test_SCH_01_new_tasks_run_on_the_least_loaded_nodes():

@@ -11,8 +11,8 @@ from core.clock import SECOND
 from core.limits import MAX_FAILURES
 from core.model import Availability, NodeSpec, Service, Task, TaskState
 from manager.scheduler.failures import FAILURE_WINDOW
-from tests.support.scheduling import Scheduling, waiting_task
-from tests.support.stage import make_node
+from tests.support.memory.scheduling import Scheduling, waiting_task
+from tests.support.memory.stage import make_node
 
 
 def cluster() -> Scheduling:

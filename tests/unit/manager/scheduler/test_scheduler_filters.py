@@ -24,8 +24,8 @@ from core.model import (
 )
 from manager.scheduler.node_info import Claim, NodeInfo
 from manager.scheduler.requirements import Requirements, requirements_of
-from tests.support.scheduling import Scheduling, waiting_task
-from tests.support.stage import make_node
+from tests.support.memory.scheduling import Scheduling, waiting_task
+from tests.support.memory.stage import make_node
 
 GPUS = [GenericResource("gpu", name) for name in ("UUID1", "UUID2", "UUID3")]
 NO_RESOURCES = "no suitable node (insufficient resources on 1 node)"

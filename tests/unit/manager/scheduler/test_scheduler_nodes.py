@@ -8,8 +8,8 @@ from dataclasses import replace
 from core.model import Binding, NodeState, Protocol, TaskState
 from manager.scheduler.nodes import MAX_POOLS, Nodes
 from manager.scheduler.requirements import Requirements, RequirementsCache
-from tests.support.scheduling import waiting_task
-from tests.support.stage import make_node
+from tests.support.memory.scheduling import waiting_task
+from tests.support.memory.stage import make_node
 
 ANY = Requirements()
 

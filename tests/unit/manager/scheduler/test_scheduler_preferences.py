@@ -6,8 +6,8 @@ The ids in the test names refer to docs/swarm-behaviour.md.
 from collections import Counter
 
 from core.model import NodeSpec
-from tests.support.scheduling import Scheduling
-from tests.support.stage import make_node
+from tests.support.memory.scheduling import Scheduling
+from tests.support.memory.stage import make_node
 
 ZONE, RACK = "node.labels.az", "node.labels.rack"
 

@@ -6,8 +6,8 @@ The ids in the test names refer to docs/swarm-behaviour.md.
 from dataclasses import replace
 
 from core.model import GenericResource, NodeState, ResourceRequirements, Resources, Task, TaskState
-from tests.support.scheduling import Scheduling, waiting_task
-from tests.support.stage import make_node
+from tests.support.memory.scheduling import Scheduling, waiting_task
+from tests.support.memory.stage import make_node
 
 
 def test_SCH_12_most_frequent_reason_for_waiting_comes_first():

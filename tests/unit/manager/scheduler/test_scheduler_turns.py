@@ -5,8 +5,8 @@ from collections import Counter
 import pytest
 
 from core.model import NodeState, Task, TaskState
-from tests.support.scheduling import Scheduling
-from tests.support.stage import make_node
+from tests.support.memory.scheduling import Scheduling
+from tests.support.memory.stage import make_node
 
 
 def test_many_tasks_are_scheduled_in_several_steps():

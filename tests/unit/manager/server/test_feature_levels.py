@@ -30,8 +30,8 @@ from core.model import (
 from core.newer_values import newer_than
 from proto import model_pb2, store_pb2
 from raft import Member
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 
 SINCE = {
     model_pb2.ContainerSpec.DESCRIPTOR.fields_by_name["dir"]: LEVEL,

@@ -15,8 +15,8 @@ from manager.server.leader import LeaderLoop
 from manager.state.controller_runner import ControllerRunner
 from manager.state.replicator import Replicator
 from manager.state.store import Event, EventKind, Store, Transaction
-from tests.support.clock import ManualClock
-from tests.support.one_manager import LoneConsensus
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import LoneConsensus
 
 Act = Callable[[Transaction, Sequence[Event], int], int | None]
 

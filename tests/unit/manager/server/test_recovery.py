@@ -24,7 +24,7 @@ from proto.access_pb2 import MEMBERS
 from raft import MAX_COMMAND, codec, create_from_copy
 from raft.storage import state
 from raft.storage.journal import SUFFIX
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 NOW = 1_700_000_000 * SECOND
 PASSPHRASE = "correct horse battery staple"

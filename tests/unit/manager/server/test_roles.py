@@ -10,8 +10,8 @@ from core.model import Node, NodeSpec, Role
 from manager.server import roles
 from manager.server.roles import RoleManager, Step, next_steps
 from raft import Member
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 from tests.support.waiting import eventually
 
 

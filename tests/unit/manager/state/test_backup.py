@@ -12,7 +12,7 @@ from core.model import Service, ServiceSpec
 from manager.state.backup import MIN_PASSPHRASE, read_copy, sealed, write_copy
 from manager.state.backup.sealed import CHUNK, VERSION, seal, unseal
 from manager.state.store import Store
-from tests.support.small_cluster import SmallCluster
+from tests.support.memory.small_cluster import SmallCluster
 
 PASSPHRASE = "correct horse battery staple"
 HEADER = 32

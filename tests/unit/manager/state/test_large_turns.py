@@ -6,7 +6,7 @@ import pytest
 
 from core.model import ContainerSpec, ServiceMode, UpdateState
 from manager.control import services
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 
 SIZES = pytest.mark.parametrize(("number", "size"), [(30, 40_000), (6, 250_000)])
 

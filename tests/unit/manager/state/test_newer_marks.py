@@ -18,7 +18,7 @@ from core.levels import FIRST, LEVEL
 from core.model import EndpointSpec, PortConfig, Protocol, ServiceSpec
 from core.newer_values import _numbers, _reachable, _since, newer_than
 from proto import raft_pb2, store_pb2
-from tests.support.versions import RELEASES, unpack
+from tests.support.servers.versions import RELEASES, unpack
 
 ROOTS = (store_pb2.StoreEntry, store_pb2.StoreSnapshotRecord)
 UNCHECKED = (raft_pb2.RaftEntry, raft_pb2.RaftCommand, raft_pb2.RaftSnapshotState)

@@ -23,8 +23,8 @@ from core.model import (
 from manager.state.replicator import Replicator
 from manager.state.store import Store, Transaction
 from raft import Leadership
-from tests.support.clock import ManualClock
-from tests.support.one_manager import LoneConsensus
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import LoneConsensus
 
 
 class Log(LoneConsensus):

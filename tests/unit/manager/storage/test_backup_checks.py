@@ -10,7 +10,7 @@ from core.model import VolumeJobKind as Job
 from core.settings.volumes import HOMES, RESTIC, RSYNC, BackupState
 from manager.storage.volumes.backup_checks import MOST_READERS
 from manager.storage.volumes.homes import backup_state
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.unit.daemon.metrics.test_volumes import values
 from tests.unit.manager.storage.test_volume_copies import back_up
 

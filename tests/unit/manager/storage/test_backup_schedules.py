@@ -10,7 +10,7 @@ from core.model import VolumeJobKind as Job
 from core.settings.cron import time_in_zone
 from core.settings.volumes import BACKUP
 from manager.storage.volumes import problems
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 
 class Backups(VolumeCluster):

@@ -35,9 +35,9 @@ from manager.state.store import Commit
 from manager.storage.feed import concerned_nodes
 from manager.storage.paths import advice, commands
 from pyswarm.daemon.metrics.volumes import path_metric
-from tests.support.path_specs import PROJECT, mounting
-from tests.support.small_cluster import SmallCluster
-from tests.support.stage import make_node
+from tests.support.data.path_specs import PROJECT, mounting
+from tests.support.memory.small_cluster import SmallCluster
+from tests.support.memory.stage import make_node
 
 DATA, LOGS = "/srv/shop/data", "/srv/shop/logs"
 FULL, EMPTY = PathState(kind=PathKind.CONTENT, is_folder=True), PathState(kind=PathKind.EMPTY, is_folder=True)

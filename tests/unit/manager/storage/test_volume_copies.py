@@ -31,7 +31,7 @@ from core.settings.volumes import HOMES, MOVE_ON_DRAIN
 from manager.control import secrets_and_configs
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 
 @pytest.fixture

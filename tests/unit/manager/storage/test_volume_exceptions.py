@@ -15,8 +15,8 @@ from core.model import (
     VolumeAction,
 )
 from manager.orchestrator.ordered import ORDERED
-from tests.support.updating import status
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.updating import status
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 PER_SLOT = mount("data-{{.Task.Slot}}")
 

@@ -28,7 +28,7 @@ from manager.control.validation import validate_service_spec
 from manager.diagnosis.counts import count_tasks
 from manager.scheduler.scheduler import MAX_TASKS
 from manager.storage.volumes import problems
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 START_FIRST = UpdateConfig(order=UpdateOrder.START_FIRST)
 

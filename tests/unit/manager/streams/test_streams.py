@@ -21,8 +21,8 @@ from manager.streams.node_streams import Streams
 from proto.dispatcher_pb2 import Register
 from proto.streams_pb2 import EngineCall, StreamFrame, StreamInvitation, StreamRequest, StreamTicket
 from proto.streams_pb2_grpc import StreamsStub, add_StreamsServicer_to_server
-from tests.support.certificates import Issuer
-from tests.support.leading import leading
+from tests.support.data.certificates import Issuer
+from tests.support.memory.leading import leading
 from tests.support.refusals import refusal
 from worker.streams import Serve, StreamServer
 

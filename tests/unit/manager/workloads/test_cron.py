@@ -28,8 +28,8 @@ from manager.queries.tasks import is_live
 from manager.server.recovery import with_first_node
 from manager.state.store.level import TooNew
 from manager.workloads.cron_findings import of_cron_job
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 MODES = pytest.mark.parametrize("mode", [ServiceMode.REPLICATED_JOB, ServiceMode.GLOBAL_JOB])
 
@@ -236,7 +236,7 @@ def test_end_of_a_pause_and_a_restore_count_from_now():
 
 @pytest.mark.parametrize("zone", ["Europe/Berlin", "America/Santiago", "Australia/Lord_Howe"])
 @pytest.mark.parametrize("schedule", ["15 2 * * *", "0 45 1 * * *", "30 23 * * *"])
-def test_5_daily_job_runs_once_on_each_day_of_a_year(zone, schedule):
+def test_daily_job_runs_once_on_each_day_of_a_year(zone, schedule):
     start = int(datetime(2026, 1, 1, 12, tzinfo=ZoneInfo(zone)).timestamp()) * SECOND
     job, days = Job(cron_job(schedule, timezone=zone), start), []
 
@@ -275,7 +275,7 @@ def test_5_daily_job_runs_once_on_each_day_of_a_year(zone, schedule):
         (replace(cron_job(), total_completions=0), "would start no task"),
     ],
 )
-def test_5_wrong_settings_are_refused(wanted, advice):
+def test_wrong_settings_are_refused(wanted, advice):
     with pytest.raises(InvalidArgument, match=advice):
         Job(wanted)
 

@@ -28,9 +28,9 @@ from manager.diagnosis import Severity, of_service
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
 from manager.queries.tasks import is_live
-from tests.support.groups import GroupCluster, sidecar
-from tests.support.small_cluster import spec
-from tests.support.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.groups import GroupCluster, sidecar
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 CPU = 10**9
 

@@ -24,8 +24,8 @@ from core.model import (
     Task,
     TaskState,
 )
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 COMPLETE, RUNNING, FAILED = TaskState.COMPLETE, TaskState.RUNNING, TaskState.FAILED
 

@@ -8,7 +8,7 @@ from core.errors import PermissionDenied
 from core.model import ContainerStatus, NodeDescription, NodeState, ServiceMode, Task, TaskState, TaskStatus
 from proto.streams_pb2 import EngineCall
 from pyswarm.daemon.task_lookup import find_task, is_exact
-from tests.support.small_cluster import SmallCluster, spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 from worker.engine_calls.allowed import Call, parse_call, path_of
 
 EXEC = "0123456789abcdef" * 4

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from tests.support.fake_engine import FakeEngine
+from tests.support.fakes.fake_engine import FakeEngine
 from tests.support.waiting import eventually
 from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.local_engine import LocalEngine

@@ -10,7 +10,7 @@ import pytest
 from core.model import ContainerStatus, Task, TaskStatus
 from core.transport.streams import Stream
 from proto.streams_pb2 import EngineCall, StreamEnd, StreamFrame
-from tests.support.fake_engine import FakeEngine
+from tests.support.fakes.fake_engine import FakeEngine
 from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls

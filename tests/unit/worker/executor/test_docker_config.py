@@ -24,7 +24,7 @@ from core.model import (
     Ulimit,
     VolumeOptions,
 )
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from worker.engine.calls import container_root
 from worker.executor.docker.config import container_config, ignored_options, published_ports
 from worker.executor.docker.describe import description

@@ -1,4 +1,4 @@
-"""Files of a task's secrets and configs, with a fake `mount`. tests/lab/test_task_files.py uses the real `mount`."""
+"""Files of a task's secrets and configs, with a fake `mount`. tests/e2e/engine uses the real `mount`."""
 
 import asyncio
 import os

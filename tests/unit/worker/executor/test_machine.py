@@ -6,7 +6,7 @@ The ids in the test names refer to docs/swarm-behaviour.md.
 import pytest
 
 from core.model import ContainerStatus, NetworkAddress, TaskState, TaskStatus
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from worker.executor import machine
 from worker.executor.machine import Call, Observed
 

@@ -21,7 +21,7 @@ from core.model import (
     TaskSpec,
 )
 from core.model.secrets_and_configs import key_of
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from worker.executor.payload import MAX_SIZE, expand_payload
 
 NODE = NodeDescription(hostname="host-1")

@@ -10,8 +10,8 @@ from pathlib import Path
 from core.model import Config, ConfigSpec, ContainerSpec, Secret, SecretReference, SecretSpec, TaskSpec
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
-from tests.support.dispatcher import FakeSession
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.fakes.dispatcher import FakeSession
 from worker.database import SqliteDatabase
 from worker.executor.secrets_and_configs import SecretsAndConfigs
 

@@ -20,7 +20,7 @@ from core.model import (
     TaskState,
 )
 from core.model.status import NodeReport, ReportCode
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from worker.feeds.networks import joined
 from worker.network.state import merged
 

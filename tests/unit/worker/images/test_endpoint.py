@@ -13,9 +13,9 @@ import pytest
 import uvloop
 
 from core.errors import Unavailable
-from tests.support.certificates import Issuer
-from tests.support.image_nodes import StoredImage
+from tests.support.data.certificates import Issuer
 from tests.support.ports import free_port
+from tests.support.servers.image_nodes import StoredImage
 from worker.bulk.port import BulkPort
 from worker.images import endpoint as module
 from worker.images import fetcher

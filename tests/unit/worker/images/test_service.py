@@ -9,8 +9,8 @@ import pytest
 import uvloop
 
 from core.errors import NotFound, ResourceExhausted, Unavailable
-from tests.support.certificates import Issuer
-from tests.support.image_nodes import ImageNodes, StoredImage, blob_of, image_nodes
+from tests.support.data.certificates import Issuer
+from tests.support.servers.image_nodes import ImageNodes, StoredImage, blob_of, image_nodes
 from tests.support.waiting import eventually
 from worker.images import fetcher, holder, peers, service
 from worker.images.store import CHUNK

@@ -1,4 +1,4 @@
-"""The decisions about a task's confinement. tests/acceptance/native compares them with a real engine's."""
+"""The decisions about a task's confinement. tests/e2e/native compares them with a real engine's."""
 
 import errno
 import json
@@ -18,7 +18,7 @@ from core.model import (
     TmpfsOptions,
     Ulimit,
 )
-from tests.support.oci_configs import HOST, PLACE, config_of, task_with
+from tests.support.data.oci_configs import HOST, PLACE, config_of, task_with
 from worker.executor.native.confinement.facts import Bind, User
 from worker.executor.native.confinement.limits import unsupported_tuning
 from worker.executor.native.confinement.process import further_process

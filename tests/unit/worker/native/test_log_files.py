@@ -1,6 +1,6 @@
 """The log files of native containers: their format, their limits, reading and rotation.
 
-`Writer` writes and replaces the files as conmon does. tests/acceptance/native has the same with the real conmon.
+`Writer` writes and replaces the files as conmon does. tests/e2e/native has the same with the real conmon.
 """
 
 import asyncio

@@ -4,7 +4,7 @@ from contextlib import closing
 import pytest
 
 from core.model import NetworkService
-from tests.support.namespaces import Namespace
+from tests.support.system.namespaces import Namespace
 from tests.unit.worker.network.networks import HERE, known, network, network_id, peer
 from worker.network.entries import change_entries
 from worker.network.links import Links, processor_mask, read

@@ -19,8 +19,8 @@ from core.clock import SECOND
 from core.model.routes import Route
 from core.model.routing import RouteCertificate, RouterState
 from identity.keys import key_pem, new_key
-from tests.support.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
 from tests.support.ports import free_port
+from tests.support.servers.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
 from tests.support.waiting import eventually
 from worker.router import config, folder
 from worker.router.process import Process

@@ -14,9 +14,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from core.model.routes import Route
-from tests.support.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
+from tests.support.lab.routes import curl_command
 from tests.support.ports import free_port
-from tests.support.routes import curl_command
+from tests.support.servers.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
 from tests.support.waiting import eventually
 
 __all__ = ["haproxy", "node"]

@@ -8,7 +8,7 @@ import asyncio
 from core.model import LogLine
 from core.model.logs import BATCH_SIZE
 from proto import dispatcher_pb2 as pb
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from worker.task_errors import TaskError
 
 ALL = pb.LogOptions(stdout=True, stderr=True, tail=-1)

@@ -17,10 +17,10 @@ from core.transport.rpc import abort
 from identity.channels import CHANNEL_OPTIONS
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherServicer, add_DispatcherServicer_to_server
-from tests.support.fake_executor import FakeExecutor
-from tests.support.no_published_ports import NoPublishedPorts
+from tests.support.data.tasks import make_task
+from tests.support.fakes.fake_executor import FakeExecutor
+from tests.support.fakes.no_published_ports import NoPublishedPorts
 from tests.support.ports import free_port
-from tests.support.tasks import make_task
 from worker.agent import Agent
 from worker.database import MemoryDatabase
 from worker.session.connections import Connections

@@ -11,8 +11,8 @@ from core.errors import NotLeader, Unavailable
 from core.model import TaskState
 from core.timing import AgentTiming
 from proto import dispatcher_pb2 as pb
-from tests.support.dispatcher import FakeManager
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.fakes.dispatcher import FakeManager
 from worker.database import MemoryDatabase
 
 M1, M2, M3 = MANAGERS = ("m1:2377", "m2:2377", "m3:2377")

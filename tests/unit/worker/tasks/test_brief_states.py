@@ -3,8 +3,8 @@
 import pytest
 
 from core.model import TaskState
-from tests.support.fake_executor import FakeExecutor, Script
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.fakes.fake_executor import FakeExecutor, Script
 from worker.tasks.worker import BRIEF_STATE
 
 

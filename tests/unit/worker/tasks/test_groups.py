@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from core.model import MainTask, Task, TaskState
-from tests.support.clock import ManualClock
-from tests.support.fake_executor import FakeExecutor, Script
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.fakes.clock import ManualClock
+from tests.support.fakes.fake_executor import FakeExecutor, Script
 from worker.database import MemoryDatabase
 from worker.tasks.groups import MAIN_END_WAIT
 from worker.tasks.reporter import Reporter

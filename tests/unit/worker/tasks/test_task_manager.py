@@ -8,9 +8,9 @@ import pytest
 from core.clock import SECOND
 from core.model import NetworkAddress, TaskState, TaskStatus
 from core.settings.defaults import STOP_GRACE_PERIOD
-from tests.support.clock import ManualClock
-from tests.support.fake_executor import FakeExecutor, Script
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.fakes.clock import ManualClock
+from tests.support.fakes.fake_executor import FakeExecutor, Script
 from worker.task_errors import TaskError
 from worker.tasks.task_manager import RELEASE_LIMIT, RETRY_DELAY, TaskManager
 

@@ -12,7 +12,7 @@ import pytest
 from core.clock import SECOND
 from core.event_loop import EventLoop
 from core.model.volumes import LATEST, BackupSnapshot
-from tests.support.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
+from tests.support.servers.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
 from tests.support.waiting import eventually
 from worker.volumes import restic, restic_output
 from worker.volumes.interfaces import VolumeError

@@ -5,8 +5,8 @@ import asyncio
 from core import codec
 from core.errors import Unavailable
 from core.model import LocalVolume, NodeVolumes, VolumeJob, VolumeJobKind, VolumeJobStatus, VolumeOrders
-from tests.support.clock import ManualClock
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
+from tests.support.fakes.clock import ManualClock
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.jobs import Jobs
 

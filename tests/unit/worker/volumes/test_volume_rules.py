@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.model import CopyKind, TaskState, VolumeClaim, VolumeHome
-from tests.support.tasks import make_task
+from tests.support.data.tasks import make_task
 from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step, is_obsolete, is_significant_change, must_wait, next_step
 
 NEW = VolumeHome("v", "data", generation=2, is_home=True)

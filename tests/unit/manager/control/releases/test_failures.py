@@ -10,7 +10,7 @@ from core.settings.labels import STACK
 from core.settings.releases import NO_LIMIT, Cause, Revert, Spared, State
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import of_service
-from tests.support.releases import SAFE_UPDATE, Shop, migration, release_of, server
+from tests.support.memory.releases import SAFE_UPDATE, Shop, migration, release_of, server
 
 
 def spared(release) -> dict[str, str]:

@@ -18,8 +18,8 @@ from manager.images.catalog import prune_images
 from manager.queries.ingress_network import create_ingress_network
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
-from tests.support.releases import Shop, migration, release_of, server
-from tests.support.stored_images import image_spec
+from tests.support.memory.releases import Shop, migration, release_of, server
+from tests.support.memory.stored_images import image_spec
 
 ROUTE = route_labels([Route("shop.test", port=80)])
 CANARY = {**ROUTE, f"{canary.PREFIX}steps": "10,50"}

@@ -8,7 +8,7 @@ from core.errors import InvalidArgument
 from core.model import EndpointSpec, PortConfig, RestartPolicy
 from core.settings.releases import Action, Cause, Outcome, State
 from core.settings.sidecars import SIDECAR_OF
-from tests.support.releases import Shop, migration, release_of, server
+from tests.support.memory.releases import Shop, migration, release_of, server
 
 
 def port(number: int) -> EndpointSpec:

@@ -6,7 +6,7 @@ import pytest
 
 from core.settings.releases import Cause, Outcome, State
 from manager.queries.releases import differing_services
-from tests.support.releases import Shop, migration, release_of, server
+from tests.support.memory.releases import Shop, migration, release_of, server
 
 
 def scale(shop: Shop, name: str, replicas: int) -> None:

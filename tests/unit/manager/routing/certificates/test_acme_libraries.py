@@ -15,7 +15,7 @@ from manager.routing.settings import change_router
 from core.settings.acme import LETS_ENCRYPT
 from core.clock import WallClock
 from core.model import AcmeSettings, RouterSpec
-from tests.support.one_manager import OneManager
+from tests.support.memory.one_manager import OneManager
 
 FILE = "manager/routing/certificates/acme/lookups.py"
 

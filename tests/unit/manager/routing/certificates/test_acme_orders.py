@@ -16,9 +16,9 @@ from manager.routing.certificates.acme.lookups import Lookups
 from manager.routing.certificates.acme.renewal import RenewalTimes
 from manager.routing.certificates.pem import names_of, validity_of
 from manager.routing.settings import change_router, router_of
-from tests.support.acme_leader import acme_leader, behind_proxy, in_background, serving
-from tests.support.pebble import EAB_KEY, EAB_KEY_ID, PROGRAMS, run_pebble, server_certificate
+from tests.support.memory.acme_leader import acme_leader, behind_proxy, in_background, serving
 from tests.support.ports import free_port
+from tests.support.servers.pebble import EAB_KEY, EAB_KEY_ID, PROGRAMS, run_pebble, server_certificate
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.programs(*PROGRAMS, "busybox")

@@ -15,9 +15,9 @@ from manager.routing.certificates.acme import dns_check, issuer
 from manager.routing.certificates.acme.renewal import RenewalTimes
 from manager.routing.certificates.pem import validity_of
 from manager.routing.settings import change_router
-from tests.support.acme_leader import acme_leader, behind_proxy, serving
-from tests.support.pebble import PROGRAMS, run_pebble
+from tests.support.memory.acme_leader import acme_leader, behind_proxy, serving
 from tests.support.ports import free_port
+from tests.support.servers.pebble import PROGRAMS, run_pebble
 
 pytestmark = pytest.mark.programs(*PROGRAMS, "busybox")
 SHOP = "shop.example.com"

@@ -17,7 +17,7 @@ from manager.routing.certificates.internal import InternalIssuer, issue_leaf, is
 from manager.routing.certificates.issuer import Issued, IssueError, Issuer
 from manager.routing.certificates.issuing import IssuingLoop
 from manager.routing.settings import change_router
-from tests.support.one_manager import OneManager
+from tests.support.memory.one_manager import OneManager
 from tests.support.waiting import eventually
 
 DAY = 24 * 3600 * SECOND

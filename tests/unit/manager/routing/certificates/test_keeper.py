@@ -12,8 +12,8 @@ from core.settings.routes import route_labels
 from manager.routing.certificates.choice import certificate_for, expires_soon
 from manager.routing.certificates.pem import with_chain
 from manager.routing.settings import change_router
-from tests.support.own_certificates import OwnAuthority
-from tests.support.small_cluster import SmallCluster
+from tests.support.data.own_certificates import OwnAuthority
+from tests.support.memory.small_cluster import SmallCluster
 
 DAY = 24 * 3600
 

@@ -15,7 +15,7 @@ from core.errors import InvalidArgument
 from identity.keys import new_key
 from manager.routing.certificates.own import Bundle, check_chain, read_bundle
 from manager.routing.certificates.pem import validity_of
-from tests.support.own_certificates import Files, OwnAuthority
+from tests.support.data.own_certificates import Files, OwnAuthority
 
 NOW = 1_800_000_000 * SECOND
 AUTHORITY = OwnAuthority(NOW)

@@ -14,7 +14,7 @@ from core.errors import FailedPrecondition, InvalidArgument
 from core.levels import LEVEL
 from core.model import Cluster
 from manager.state.store import Change, EventKind, Store, encode_entry
-from tests.support.versions import RELEASES, Release, unpack
+from tests.support.servers.versions import RELEASES, Release, unpack
 
 READ = """
 import sys

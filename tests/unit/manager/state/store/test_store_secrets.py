@@ -6,8 +6,8 @@ from identity.model import PemBundle
 from identity.tokens import parse_token
 from manager.state.store import Commit
 from pyswarm.daemon.node_api import JoinRequest
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 
 
 def lines_of(key: bytes) -> list[str]:

@@ -17,8 +17,8 @@ from core.model import LogLine, LogOptions, Node, NodeDescription, Service, Task
 from manager.streams.logbroker.order import MAX_BYTES
 from manager.streams.logbroker.subscription import LineBuffer, Timeouts
 from proto import dispatcher_pb2 as pb
-from tests.support.clock import ManualClock
-from tests.support.leading import FakeAgent, Leader, leading, make_service, make_task
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.leading import FakeAgent, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
 
 FOLLOW = LogOptions(follow=True)

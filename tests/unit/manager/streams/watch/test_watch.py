@@ -14,8 +14,8 @@ from core.model import Config as StoredConfig
 from core.model import ConfigSpec, ContainerSpec, Node, Service, ServiceSpec, Task, TaskSpec
 from manager.state.store import Commit, Event, EventKind, Transaction
 from manager.streams.watch import Changes, History, Selector, Watches
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
+from tests.support.fakes.clock import ManualClock
+from tests.support.memory.one_manager import OneManager
 
 ALL = (Selector(),)
 

@@ -35,9 +35,9 @@ from manager.routing.traffic import ServiceTraffic
 from manager.state.store import Commit
 from manager.workloads.autoscaler.findings import of_autoscaler
 from manager.workloads.autoscaler.readings import TaskLoad
-from tests.support.small_cluster import SmallCluster, spec
-from tests.support.stage import make_node
-from tests.support.usage_reports import report_usage
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
+from tests.support.memory.usage_reports import report_usage
 
 LABELS = {"pyswarm.autoscale": "2-10", "pyswarm.autoscale.cpu": "0.28", "pyswarm.autoscale.down-after": "1m"}
 ROUTE = route_labels([Route("web.test", port=80)])

@@ -14,7 +14,7 @@ from manager.workloads.autoscaler import sampler
 from manager.workloads.autoscaler.readings import NodeReport, Readings, TaskLoad
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.usage_pb2 import TaskUsage, Usage, UsageReport
-from tests.support.control_world import ControlWorld
+from tests.support.memory.control_world import ControlWorld
 from tests.support.waiting import eventually
 
 CPU = {"pyswarm.autoscale": "1-5", "pyswarm.autoscale.cpu": "0.5"}

@@ -1,0 +1,159 @@
+"""Daemons whose clocks jump, and nodes with expired certificates. TLS uses the machine's clock, which does not jump.
+
+The ids in the test names refer to docs/swarm-behaviour.md.
+"""
+
+import sys
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from core.clock import SECOND
+from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.processes import jumping_daemon
+from tests.support.saved_credentials import load_credentials
+from tests.support.system.standstill import Standstill
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
+HOUR = 3600 * SECOND
+DAY = 24 * HOUR
+_CLOCK = "/run/clock"
+_START = """
+import subprocess, sys
+with open("/var/log/pyswarm.log", "ab") as log:
+    subprocess.Popen([sys.executable, *sys.argv[1:], "daemon", "--socket", "/run/pyswarm/pyswarm.sock"],
+                     cwd="/", stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+"""
+
+
+@pytest.fixture(scope="module")
+def clocks() -> Iterator[Cluster]:
+    """Return a cluster with the service `web`. `_set` changes the clocks of its daemons."""
+    with new_hosts(managers=3, workers=1) as hosts:
+        for host in hosts.hosts:
+            _start(hosts, host.name, 0)
+        hosts.form(*SLOW_HEARTBEAT)
+        hosts.serve("web", 4, 8080)
+        yield hosts
+
+
+def test_sessions_and_leader_survive_clock_jumps_of_an_hour(clocks: Cluster) -> None:
+    # A pause of the whole machine can cause an election, so that an assertion in `_jump` fails. `Standstill` suppresses
+    # this error, and the loop tries again.
+    while True:
+        with Standstill():
+            leader = clocks.leader()
+            sessions = wait_for("no new session is opened", lambda leader=leader: _settled_sessions(clocks, leader))
+            for offset in (HOUR, 0):  # one jump forward and one back
+                _jump(clocks, offset, leader)
+            assert _registered(clocks, leader) == sessions
+            break
+        for host in clocks.hosts:
+            _set(clocks, host.name, 0)
+    clocks.pyswarm(clocks.follower(), "service", "create", "-d", "--name", "later", "--replicas", "0", "busybox")
+
+
+def _jump(clocks: Cluster, offset: int, leader: str) -> None:
+    tasks = {task["ID"] for task in clocks.running("web", leader)}
+    for host in clocks.hosts:
+        _set(clocks, host.name, offset)
+    # SILENCE is longer than the timeouts after which a node is down or another leader is elected.
+    end = time.monotonic() + SILENCE
+    while time.monotonic() < end:
+        nodes = clocks.nodes(leader)
+        assert {node["Status"]["State"] for node in nodes.values()} == {"ready"}
+        assert nodes[leader]["ManagerStatus"].get("Leader")
+        time.sleep(0.5)
+    assert {task["ID"] for task in clocks.running("web", leader)} == tasks
+
+
+def test_node_reports_that_its_clock_is_wrong(clocks: Cluster) -> None:
+    leader, before = clocks.leader(), clocks.containers("w1")
+    assert before
+    # If w1 counted as down during a slow restart, it would lose its task, in this test or in the next.
+    clocks.pyswarm(leader, "update", "--dispatcher-heartbeat", "12s")
+    time.sleep(SILENCE / 2)  # the next heartbeat sets the longer deadline
+    _restart(clocks, "w1", 100 * DAY)
+    clocks.wait_for_error("w1", "correct the clock of this node or of the managers")
+    assert "leave" not in clocks.error("w1")
+    _set(clocks, "w1", 0)
+    wait_for("the node has no error", lambda: not clocks.error("w1"))
+    clocks.wait_ready(4, leader)
+    assert clocks.containers("w1") == before
+
+
+def test_CA_05_expired_certificate_is_reported_with_a_remedy(clocks: Cluster) -> None:
+    """The leader's clock is 200 days behind the real time, so certificates that the leader issues have already expired.
+
+    The node's clock is set forward, so that the node renews its certificate at once.
+    """
+    leader, before = clocks.leader(), clocks.containers("w1")
+    old = clocks.nodes(leader)["w1"]["ID"]
+    _set(clocks, leader, -200 * DAY)
+    _restart(clocks, "w1", 80 * DAY)
+    wait_for("the node has an expired certificate", lambda: _expires(clocks, "w1") < time.time_ns())
+    _set(clocks, leader, 0)
+    _set(clocks, "w1", 0)
+    clocks.wait_for_error("w1", "this node's certificate has expired, so managers refuse it")
+    assert "run `pyswarm leave --force` and join again with a token" in clocks.error("w1")
+    wait_for("w1 is down", ignoring_errors(lambda: clocks.nodes(leader)["w1"]["Status"]["State"] == "down"))
+    assert clocks.containers("w1") == before
+
+    clocks.pyswarm("w1", "leave", "--force")
+    assert clocks.containers("w1") == []
+    clocks.join("w1", "worker", leader)
+    clocks.pyswarm(leader, "node", "rm", old)
+    clocks.wait_ready(4, leader)
+    assert not clocks.error("w1")
+
+
+def test_node_joins_managers_whose_clocks_are_almost_an_hour_ahead(clocks: Cluster) -> None:
+    leader = clocks.leader()
+    clocks.pyswarm("w1", "leave")
+    clocks.pyswarm(leader, "node", "rm", "--force", "w1")
+    for name in ("m1", "m2", "m3"):
+        _set(clocks, name, HOUR - 60 * SECOND)
+    clocks.join("w1", "worker", leader)
+    clocks.wait_ready(4, leader)
+    for name in ("m1", "m2", "m3"):
+        _set(clocks, name, 0)
+
+
+def _restart(cluster: Cluster, name: str, offset: int) -> None:
+    cluster.stop_daemon(name)
+    _start(cluster, name, offset)
+
+
+def _start(cluster: Cluster, name: str, offset: int) -> None:
+    """Start the host's daemon with a clock that is `offset` nanoseconds ahead."""
+    _set(cluster, name, offset)
+    cluster.host(name).run(sys.executable, "-c", _START, str(jumping_daemon.__file__), _CLOCK)
+    wait_for("the daemon answers", ignoring_errors(lambda: cluster.api(name).get("/info")))
+
+
+def _set(cluster: Cluster, name: str, offset: int) -> None:
+    clock = cluster.host(name).path(_CLOCK)
+    new = clock.with_name("clock.new")
+    new.write_text(str(offset))
+    new.replace(clock)
+
+
+def _registered(cluster: Cluster, leader: str) -> int:
+    """Return how many sessions (connections of nodes) the leader has opened so far."""
+    return cluster.host(leader).path("/var/log/pyswarm.log").read_text().count("node registered")
+
+
+def _settled_sessions(cluster: Cluster, leader: str) -> int:
+    """Return the number of opened sessions, or 0 if another session is opened meanwhile."""
+    count = _registered(cluster, leader)
+    time.sleep(SILENCE)
+    cluster.wait_ready(4, leader)
+    return count if _registered(cluster, leader) == count else 0
+
+
+def _expires(cluster: Cluster, name: str) -> int:
+    credentials = load_credentials(cluster.host(name).path("/var/lib/pyswarm/certificates"))
+    assert credentials is not None
+    return credentials.expires_at

@@ -1,0 +1,214 @@
+"""Tests the effects of a cluster's settings, and the logs of its daemons."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from core.clock import SECOND
+from identity.certificates import load_certificate, validity_of
+from identity.root import BACKDATE
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.saved_credentials import load_credentials
+from tests.support.waiting import TIMEOUT, wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+HOUR = 3600 * SECOND
+JOINS_AS = {
+    "m2": ("manager", "pause"),
+    "m3": ("manager", "active"),
+    "w1": ("worker", "drain"),
+}
+_STATE = "/var/lib/pyswarm"
+_LOG = "/var/log/pyswarm.log"
+
+
+class Daemons:
+    """Runs the hosts' daemons with debug logs in JSON."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self._running: dict[str, subprocess.Popen[bytes]] = {}
+
+    def start(self, name: str) -> None:
+        host = self.cluster.host(name)
+        command = host.command(
+            sys.executable, "-m", "pyswarm", "daemon", "--log-format", "json", "--log-level", "debug"
+        )
+        with host.path(_LOG).open("ab") as log:
+            self._running[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        wait_for(f"the daemon of {name} answers", self.cluster.api(name).is_up)
+
+    def stop(self, name: str) -> int:
+        """Stop the daemon with SIGTERM, and return its exit status."""
+        os.kill(self.cluster.daemon(name), signal.SIGTERM)
+        return self._running.pop(name).wait(TIMEOUT)
+
+    def stop_all(self) -> None:
+        for name in list(self._running):
+            self.stop(name)
+
+    def log(self, name: str) -> list[dict[str, Any]]:
+        """Return the events of the daemon's log. Each line must be a JSON object."""
+        return [json.loads(line) for line in self.cluster.host(name).path(_LOG).read_bytes().splitlines()]
+
+
+@pytest.fixture(scope="module")
+def daemons() -> Iterator[Daemons]:
+    with new_hosts(managers=3, workers=1) as hosts:
+        started = Daemons(hosts)
+        try:
+            for host in hosts.hosts:
+                started.start(host.name)
+            yield started
+        finally:
+            started.stop_all()
+
+
+@pytest.fixture(scope="module")
+def configured(daemons: Daemons) -> Cluster:
+    """Form a cluster with changed settings. Its nodes join as active, paused or drained."""
+    cluster = daemons.cluster
+    settings = ("--dispatcher-heartbeat", "2s", "--cert-expiry", "48h", "--task-history-limit", "3")
+    cluster.init("m1", *settings, "--availability", "drain")
+    for name, (role, availability) in JOINS_AS.items():
+        cluster.join(name, role, Availability=availability)
+    cluster.wait_ready(4)
+    return cluster
+
+
+def certificate_hours(cluster: Cluster, name: str) -> int:
+    """Return the lifetime of the node's certificate in hours."""
+    credentials = load_credentials(cluster.host(name).path(_STATE) / "certificates")
+    assert credentials is not None
+    begins, expires = validity_of(load_certificate(credentials.bundle.certificate))
+    return (expires - begins - BACKDATE) // HOUR
+
+
+def history_of(cluster: Cluster, service: str) -> list[Any]:
+    """Return the service's tasks whose desired state is not `running`."""
+    return [task for task in cluster.tasks(service) if task["DesiredState"] != "running"]
+
+
+def test_settings_given_to_init_are_shown(configured: Cluster) -> None:
+    spec = configured.api("m2").get("/swarm")["Spec"]
+    assert spec["Dispatcher"]["HeartbeatPeriod"] == 2 * SECOND
+    assert spec["CAConfig"]["NodeCertExpiry"] == 48 * HOUR
+    assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == 3
+    pyswarm_info = configured.pyswarm("m1", "info")
+    docker = ("docker", "-H", "unix:///run/pyswarm/pyswarm.sock", "info")
+    docker_info = configured.host("m1").run(*docker).stdout.decode()
+    for line in ("Task History Retention Limit: 3", "Heartbeat Period: 2 seconds", "Expiry Duration: 2 days"):
+        assert line in pyswarm_info
+        assert line in docker_info
+
+
+def test_certificates_have_the_configured_lifetime(configured: Cluster) -> None:
+    lives = {host.name: certificate_hours(configured, host.name) for host in configured.hosts}
+    assert lives == dict.fromkeys(lives, 48)
+
+
+def test_node_that_joins_paused_or_drained_gets_no_task(configured: Cluster) -> None:
+    shown = {name: node["Spec"]["Availability"] for name, node in configured.nodes().items()}
+    assert shown == {"m1": "drain", **{name: availability for name, (_, availability) in JOINS_AS.items()}}
+    configured.pyswarm(
+        "m1", "service", "create", "--name", "everywhere", "--mode", "global", "busybox", "sleep", "100000"
+    )
+    configured.pyswarm("m1", "service", "create", "--name", "five", "--replicas", "5", "busybox", "sleep", "100000")
+    nodes = {task["NodeID"] for service in ("everywhere", "five") for task in configured.tasks(service)}
+    assert nodes == {configured.nodes()["m3"]["ID"]}
+    assert not any(configured.containers(name) for name in ("m1", "m2", "w1"))
+
+
+def test_task_history_is_limited_by_the_current_setting(configured: Cluster) -> None:
+    flags = ("--detach", "--name", "old", "--stop-grace-period", "0s")
+    configured.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "100000")
+    seen: set[str] = set()
+
+    def is_new() -> bool:
+        before = len(seen)
+        seen.update(task["ID"] for task in configured.running("old"))
+        return len(seen) > before
+
+    for _ in range(6):
+        wait_for("another task runs", ignoring_errors(is_new))
+        configured.pyswarm("m1", "service", "update", "--detach", "--force", "old")
+    wait_for("three tasks are left", ignoring_errors(lambda: len(configured.tasks("old")) == 3))
+    configured.pyswarm("m2", "update", "--task-history-limit", "1")
+    wait_for("the old tasks are removed", ignoring_errors(lambda: history_of(configured, "old") == []))
+    wait_for("one task runs", ignoring_errors(lambda: len(configured.running("old")) == 1))
+    assert len(configured.tasks("old")) == 1
+
+
+def test_updated_lifetime_applies_to_new_certificates(configured: Cluster) -> None:
+    configured.pyswarm("m1", "update", "--cert-expiry", "24h", "--dispatcher-heartbeat", "500ms")
+    configured.pyswarm("w1", "leave")
+    configured.join("w1", "worker")
+    assert certificate_hours(configured, "w1") == 24
+    assert certificate_hours(configured, "m3") == 48
+    assert configured.api("m3").get("/swarm")["Spec"]["Dispatcher"]["HeartbeatPeriod"] == SECOND // 2
+    assert "Heartbeat Period: 500ms" in configured.pyswarm("m1", "info")
+
+
+def test_stopped_leader_transfers_leadership_and_exits_without_errors(configured: Cluster, daemons: Daemons) -> None:
+    old = configured.leader()
+    before = len(daemons.log(old))
+    assert daemons.stop(old) == 0
+    last = daemons.log(old)[before:]
+    assert [event for event in last if "exception" in event or event["level"] in ("error", "critical")] == []
+    assert not any("no other manager took over" in event["event"] for event in last)
+    other = next(name for name in ("m1", "m2", "m3") if name != old)
+    assert (
+        wait_for(
+            "another manager is the leader", ignoring_errors(lambda: configured.nodes(other) and configured.leader())
+        )
+        != old
+    )
+    daemons.start(old)
+    for manager in (other, old):
+        configured.wait_ready(4, manager)
+
+
+def test_no_secret_is_in_logs_arguments_or_readable_files(configured: Cluster, daemons: Daemons) -> None:
+    secrets = secrets_of(configured)
+    for role in ("worker", "manager"):
+        configured.pyswarm("m2", "join-token", "--rotate", role)
+        secrets.add(configured.token(role).encode())
+    refused = configured.pyswarm(
+        "w1", "join", "--token", configured.token("worker"), "nowhere.invalid:2377", check=False
+    )
+    assert "already part of a swarm" in refused
+    for host in configured.hosts:
+        with socket.create_connection((host.address, 7947)) as client:
+            client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        assert daemons.log(host.name)
+        readable = [
+            path for path in host.path("/var/lib/pyswarm").rglob("*") if path.is_file() and path.stat().st_mode & 0o077
+        ]
+        texts = {
+            "an error": refused.encode(),
+            "the log": host.path(_LOG).read_bytes(),
+            "an argument": "\n".join(host.processes().values()).encode(),
+            **{str(path): path.read_bytes() for path in readable},
+        }
+        assert [(place, secret[:12]) for place, text in texts.items() for secret in secrets if secret in text] == []
+
+
+def secrets_of(cluster: Cluster) -> set[bytes]:
+    """Return texts to search for: the join tokens, the lines of the nodes' private keys, and the header of such keys.
+
+    A search for the header also finds the cluster's root key, whose text the test does not have.
+    """
+    secrets = {cluster.token(role).encode() for role in ("worker", "manager")} | {b"PRIVATE KEY-----"}
+    for host in cluster.hosts:
+        credentials = load_credentials(host.path(_STATE) / "certificates")
+        assert credentials is not None
+        secrets |= {line for line in credentials.bundle.key.splitlines() if len(line) > 20 and b"-----" not in line}
+    assert len(secrets) >= 3 + len(cluster.hosts)
+    return secrets

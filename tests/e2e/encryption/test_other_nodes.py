@@ -1,0 +1,110 @@
+"""Nodes that cannot encrypt, in a cluster that has encrypted networks."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from core.model.tunnels import PORT, USERSPACE
+from pyswarm.common.socket_path import DEFAULT_SOCKET
+from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.containers import SERVER, containers
+from tests.support.lab.encrypted_cluster import captured
+from tests.support.lab.encryption import userspace_wireguard
+from tests.support.servers.versions import RELEASE_0_2, unpack
+from tests.support.waiting import wait_for
+from worker.network.tunnel.wireguard import encryption_problem
+
+NO_KERNEL = "the kernel has no WireGuard"
+OLD = "its version of pyswarm does not support encrypted networks: update pyswarm"
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.nightly,
+    pytest.mark.timeout(1800),
+    pytest.mark.skipif(not encryption_problem(userspace=False), reason="needs a kernel without WireGuard"),
+]
+
+
+def check(cluster: Cluster, name: str, *flags: str) -> tuple[str, str]:
+    output = cluster.host(name).run("pyswarm", "check", "--format=json", *flags, check=False).stdout.decode()
+    (row,) = (row for row in map(json.loads, output.splitlines()) if row["Check"] == "encryption")
+    return row["Status"], row["Details"]
+
+
+def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_path: Path) -> None:
+    with new_hosts(1, 2) as cluster:
+        assert [check(cluster, "w1", *flags)[0] for flags in ((), ("--encrypt-networks",))] == ["warning", "error"]
+        assert NO_KERNEL in check(cluster, "w1")[1]
+        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "w2")
+        for name, refusal in (("w1", NO_KERNEL), ("w2", "update pyswarm")):
+            assert refusal in cluster.pyswarm(name, "init", "--encrypt-networks", check=False)
+            assert cluster.api(name).get("/info")["Swarm"]["LocalNodeState"] == "inactive"
+        with userspace_wireguard():
+            cluster.start_daemons("m1")
+            status, details = check(cluster, "m1", "--encrypt-networks")
+            assert (status, USERSPACE in details) == ("ok", True)
+        cluster.form()
+        cluster.pyswarm("m1", "network", "rm", "ingress", input=b"y\n")
+        cluster.pyswarm("m1", "network", "create", "--ingress", "--opt=encrypted", "ingress")
+        cluster.pyswarm("m1", "network", "create", "--attachable", "--opt=encrypted", "back")
+
+        with captured(cluster.host("m1")) as capture:
+            cluster.serve("web", 3, 8080, "m1", "--detach")
+            flags = ("--detach", "--name=inner", "--network=back", "--mode=global")
+            cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "100000")
+            tasks = cluster.wait_running("web", 3) + cluster.wait_running("inner", 1)
+            assert {task["NodeID"] for task in tasks} == {cluster.nodes()["m1"]["ID"]}
+            for host in cluster.hosts:  # the relays forward over TLS
+                cluster.answers(host, 8080, 3)
+        assert not capture.vxlan_data()  # nodes send probes until they have removed the plain ingress network
+
+        explained = cluster.pyswarm("m1", "service", "explain", "inner", check=False)
+        print(explained)
+        for name, reason in (("w1", NO_KERNEL), ("w2", OLD)):
+            assert reason in " ".join(explained.split())
+            assert reason in cluster.pyswarm("m1", "node", "inspect", "--pretty", name)
+            host = cluster.host(name)
+            wait_for("no VXLAN device", lambda host=host: not host.run("ip", "link", "show", "type", "vxlan").stdout)
+            run = ("docker", "--host", f"unix://{DEFAULT_SOCKET}", "run", "--network=back", "busybox", "true")
+            assert reason in host.run(*run, check=False).stderr.decode()
+
+
+def test_05_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Path) -> None:
+    with userspace_wireguard(), new_hosts(2, 0) as cluster:
+        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "m1")
+        cluster.form()
+        for name in ("m1", "m2"):
+            refused = cluster.pyswarm(name, "network", "create", "--opt=encrypted", "back", check=False)
+            assert "no node of the cluster supports encrypted networks" in refused
+
+
+def test_05_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -> None:
+    with new_hosts(1, 1) as cluster:
+        w1, rule = cluster.host("w1"), ("INPUT", "-p", "udp", "--dport", str(PORT), "-j", "DROP")
+        w1.run("iptables", "-I", *rule)
+        with userspace_wireguard():
+            cluster.form(*SLOW_HEARTBEAT)
+        assert not any("Tunnel" in node for node in cluster.nodes().values())
+        cluster.pyswarm("m1", "network", "create", "--opt=encrypted", "back")
+        flags = ("--detach", "--name=db", "--network=back", "--replicas=2", "--restart-delay=0s")
+        cluster.pyswarm("m1", "service", "create", *flags, "--stop-grace-period=1s", *SERVER)
+        one, other = containers(cluster, "db", 2)
+
+        def explained() -> str:
+            return " ".join(cluster.pyswarm("m1", "service", "explain", "db", check=False).split())
+
+        wait_for("explain names the peer", lambda: "encrypted networks do not reach w1" in explained())
+        print(explained())
+        assert f"open UDP port {PORT}" in cluster.pyswarm("m1", "node", "inspect", "--pretty", "m1")
+        w1.run("iptables", "-D", *rule)
+        wait_for("the tunnel works", lambda: one.ask(other.id) == {other.id})
+        wait_for("explain names no peer", lambda: "do not reach" not in explained())
+
+        with captured(cluster.host("m1")) as capture:
+            cluster.stop_daemon("w1")
+            cluster.start_daemons("w1")
+            wanted = [cluster.nodes()["m1"]["ID"]] * 2
+            wait_for("both tasks run on m1", lambda: [task["NodeID"] for task in cluster.running("db")] == wanted)
+            wait_for("w1 has no container", lambda: not cluster.containers("w1"))
+        assert "can no longer encrypt" in cluster.pyswarm("m1", "service", "ps", "--no-trunc", "db")
+        assert not capture.vxlan_data()

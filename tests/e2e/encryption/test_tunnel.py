@@ -1,0 +1,368 @@
+"""The node's part of encrypted networks, on hosts that are network namespaces. The tests act as the leader.
+
+They use the kernel's WireGuard if it exists, and else wireguard-go. test_kernel.py runs them in QEMU.
+"""
+
+import os
+import socket
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from core.linux.host_changes import HostChanges, Part
+from core.linux.nftables import Nftables
+from core.model import NetworkPeer, NetworkSettings, Subnet
+from core.model.tunnels import PORT, USERSPACE, Tunnel
+from core.ports import DATA_PATH_PORT
+from tests.support.lab.encryption import MARKER, Capture, Stream, arrives, vxlan_frame
+from tests.support.system.apt import install
+from tests.support.system.namespaces import Hosts, Namespace, run, tcp_client, udp_client, udp_server
+from tests.support.waiting import wait_for
+from worker.network.kernel import Kernel, interfaces
+from worker.network.namespace import call_in
+from worker.network.plan import bridge_name, device_name, mac_address
+from worker.network.state import KnownNetwork
+from worker.network.tunnel import device
+from worker.network.tunnel.encryption import Encryption
+from worker.network.tunnel.plan import KEEPALIVE, PeerState
+from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, encryption_problem
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+
+IS_USERSPACE = bool(encryption_problem(userspace=False))
+SECRET, OTHER, PLAIN = 1, 2, 3
+MEMBERS = {SECRET: (1, 2), OTHER: (1, 3), PLAIN: (1, 2)}
+"""The nodes with a container in each network."""
+_MTU_DISCOVER, _DO_NOT_FRAGMENT = 10, 2
+
+
+def address(network: int, node: int) -> str:
+    return f"10.{network}.0.{10 + node}"
+
+
+def network_id(network: int) -> str:
+    return f"net{network}".ljust(25, "x")
+
+
+class Node:
+    def __init__(self, hosts: Hosts, number: int, folder: Path) -> None:
+        self.id = f"node{number}"
+        self.address = f"192.168.55.{number}"
+        self.host = hosts.host(number)
+        self.key_file = folder / self.id
+        self.certificate = b"first"
+        self.networks: dict[str, KnownNetwork] = {}
+        self.containers: dict[int, Namespace] = {}
+        for network in (network for network, nodes in MEMBERS.items() if number in nodes):
+            bridge, own = bridge_name(network_id(network)), address(network, number)
+            self.host.ip(f"link add {bridge} up type bridge")
+            self.host.ip(f"address add 10.{network}.0.1/16 dev {bridge}")
+            self.containers[network] = hosts.container(self.host, bridge, own, mac_address((own,)), f"10.{network}.0.1")
+        self.start()
+
+    def start(self) -> None:
+        self.encryption = self.host.call(Encryption, self.id, self.key_file, self.certificate, IS_USERSPACE)
+        self.kernel = self.host.call(Kernel, self.id, self.encryption)
+        self.kernel.restore(self.networks)
+
+    def apply(self, networks: dict[str, KnownNetwork]) -> dict[str, str]:
+        self.networks = networks
+        return self.host.call(self.kernel.apply, networks)
+
+    def stop(self) -> None:
+        self.host.call(self.kernel.remove)
+        self.kernel.close()
+
+    @property
+    def namespace(self) -> Path:
+        return Path("/run/netns", self.encryption.device.namespace)
+
+    def peers(self) -> dict[bytes, PeerState]:
+        wireguard = UserspaceWireGuard() if IS_USERSPACE else KernelWireGuard()
+        return call_in(self.namespace, lambda: wireguard.peers(self.encryption.device.name), "the tunnel")
+
+    def send_in_tunnel(self, payload: bytes, to: str) -> None:
+        with call_in(self.namespace, lambda: udp_client(to, DATA_PATH_PORT), "the tunnel") as sock:
+            sock.send(payload)
+
+
+class World:
+    def __init__(self, stack: ExitStack, folder: Path) -> None:
+        self.hosts = Hosts(stack)
+        self.nodes = {number: Node(self.hosts, number, folder) for number in (1, 2, 3)}
+        for node in self.nodes.values():
+            stack.callback(node.stop)
+        self.members = dict(MEMBERS)
+        self.tunnels: dict[int, Tunnel] = {}
+        self._addresses = (f"100.64.0.{number}" for number in range(1, 255))
+        self.send()
+        for number, node in self.nodes.items():
+            assert node.encryption.report is not None
+            self.tunnels[number] = Tunnel(node.encryption.report.key, next(self._addresses))
+        self.send()
+
+    def networks(self, own: int) -> dict[str, KnownNetwork]:
+        found = {}
+        for network, numbers in self.members.items():
+            subnets = (Subnet(f"10.{network}.0.0/16", f"10.{network}.0.1"),)
+            options = {} if network == PLAIN else {"encrypted": ""}
+            settings = NetworkSettings(f"n{network}", 4096 + network, subnets, options=options)
+            peers = {f"t{number}": self._peer(network, number) for number in numbers}
+            if own in numbers:
+                found[network_id(network)] = KnownNetwork(network_id(network), settings, peers)
+        return found
+
+    def _peer(self, network: int, number: int) -> NetworkPeer:
+        node, tunnel = self.nodes[number], None if network == PLAIN else self.tunnels.get(number)
+        return NetworkPeer(f"t{number}", (address(network, number),), node.id, node.address, tunnel=tunnel)
+
+    def send(self, numbers: Sequence[int] = (1, 2, 3)) -> None:
+        for number in numbers:
+            assert self.nodes[number].apply(self.networks(number)) == {}
+
+    def stream(self, network: int, sender: int, receiver: int) -> closing[Stream]:
+        server = self.nodes[receiver].containers[network].call(udp_server, 0)
+        port = server.getsockname()[1]
+        client = self.nodes[sender].containers[network].call(udp_client, address(network, receiver), port)
+        return closing(Stream(client, server, period=0.02))
+
+    def capture(self, number: int) -> closing[Capture]:
+        return closing(self.nodes[number].host.call(Capture))
+
+    def rotate(self, number: int) -> Iterator[None]:
+        """Replace the node's key. Yield after each step."""
+        node = self.nodes[number]
+        node.certificate += b"+"
+        node.encryption.keys.set_certificate(node.certificate)
+        node.encryption.begin_rotation()
+        new = Tunnel(node.encryption.keys.next_public, next(self._addresses))
+        both = replace(self.tunnels[number], next_key=new.key, next_address=new.address)
+        for self.tunnels[number] in (both, replace(both, may_switch=True), new):
+            self.send()
+            yield
+        assert node.encryption.report is not None
+        assert (node.encryption.report.key, node.encryption.report.next_key) == (new.key, b"")
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    if IS_USERSPACE:
+        install(USERSPACE, USERSPACE)
+    print("the tunnels use", USERSPACE if IS_USERSPACE else "the kernel")
+    with ExitStack() as stack:
+        yield World(stack, tmp_path_factory.mktemp("keys"))
+
+
+@pytest.mark.parametrize("network", [SECRET, PLAIN], ids=["encrypted", "plain"])
+def test_02_link_shows_only_the_data_of_plain_networks(world: World, network: int) -> None:
+    with world.capture(1) as capture, world.stream(network, 1, 2) as stream:
+        stream.wait()
+    assert bool(capture.count(MARKER)) == (network == PLAIN)
+    assert capture.to_port(DATA_PATH_PORT if network == PLAIN else PORT)
+
+
+@pytest.mark.nightly
+def test_03_cleartext_frame_of_a_member_reaches_only_a_plain_network(world: World) -> None:
+    target, sender = world.nodes[1], world.nodes[2]
+    with ExitStack() as stack:
+        servers = {key: stack.enter_context(target.containers[key].call(udp_server, 7000)) for key in (SECRET, PLAIN)}
+        sock = stack.enter_context(sender.host.call(udp_client, target.address, DATA_PATH_PORT))
+        nftables = stack.enter_context(closing(target.host.call(Nftables)))
+        for command in ("list tables", "flush ruleset"):
+            nftables.run(command)
+            for network in servers:
+                sock.send(vxlan_frame(4096 + network, address(network, 2), address(network, 1), 7000))
+            assert arrives(servers[PLAIN], 10)
+            assert not arrives(servers[SECRET], 0.3)
+    target.host.call(target.kernel.check)
+    world.send([1])
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("part", ["device", "namespace"])
+def test_04_deleted_tunnel_sends_nothing_and_is_repaired(world: World, part: str) -> None:
+    node = world.nodes[1]
+    tunnel = node.encryption.device
+    with world.capture(1) as capture, world.stream(SECRET, 2, 1) as incoming:
+        with world.stream(SECRET, 1, 2) as outgoing:
+            outgoing.wait()
+            if part == "device":
+                run("ip", "-n", tunnel.namespace, "link", "delete", tunnel.name)
+            else:
+                run("ip", "netns", "delete", tunnel.namespace)
+            wait_for(
+                "the VXLAN device is gone", lambda: device_name(network_id(SECRET)) not in node.host.call(interfaces)
+            )
+            first = outgoing.sent + 1
+            wait_for("more datagrams are sent", lambda: outgoing.sent > first + 10)
+            assert outgoing.lost(first, first + 10) == 10
+        assert Part.LINKS in node.host.call(node.kernel.repair, HostChanges(links=True))
+        wait_for("a handshake", lambda: node.peers()[world.tunnels[2].key].handshake)
+        incoming.wait()
+    assert not capture.count(MARKER)
+    assert not capture.to_port(DATA_PATH_PORT)
+
+
+@pytest.mark.nightly
+def test_04_restart_keeps_the_sessions_and_loses_no_packet(world: World) -> None:
+    node = world.nodes[1]
+    with world.stream(SECRET, 1, 2) as outgoing, world.stream(SECRET, 2, 1) as incoming:
+        first = outgoing.wait(), incoming.wait()
+        with world.capture(1) as capture:
+            node.kernel.close()
+            node.start()
+            world.send([1])
+            last = outgoing.wait(), incoming.wait()
+        assert (outgoing.lost(first[0], last[0]), incoming.lost(first[1], last[1])) == (0, 0)
+    assert {frame[42] for frame in capture.to_port(PORT)} == {4}, "only data, and no handshake"
+
+
+@pytest.mark.nightly
+def test_07_datagrams_pass_in_each_step_of_a_rotation(world: World) -> None:
+    with world.capture(1) as capture, world.stream(SECRET, 1, 2) as outgoing, world.stream(SECRET, 2, 1) as incoming:
+        first = outgoing.wait(), incoming.wait()
+        for number in (1, 2):
+            for _ in world.rotate(number):
+                outgoing.wait()
+                incoming.wait()
+        print(f"longest gaps: {outgoing.longest_gap(first[0]):.2f} s, {incoming.longest_gap(first[1]):.2f} s")
+    assert not capture.count(MARKER)
+    assert world.nodes[1].peers().keys() == {world.tunnels[2].key, world.tunnels[3].key}
+    assert world.nodes[2].peers().keys() == {world.tunnels[1].key}
+
+
+@pytest.mark.nightly
+def test_08_peer_cannot_send_into_a_network_without_its_containers(world: World) -> None:
+    target = world.nodes[1]
+    with (
+        target.containers[SECRET].call(udp_server, 7000) as secret,
+        target.containers[OTHER].call(udp_server, 7000) as other,
+    ):
+        for network, server in ((OTHER, other), (SECRET, secret)):
+            frame = vxlan_frame(4096 + network, address(network, 3), address(network, 1), 7000)
+            world.nodes[3].send_in_tunnel(frame, world.tunnels[1].address)
+            assert arrives(server, 20 if network == OTHER else 0.5) == (network == OTHER)
+
+
+@pytest.mark.nightly
+def test_08_removed_node_cannot_use_its_key_and_finds_its_peer_unreachable(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(device, "CHECK_PERIOD", 0.5)
+    removed = world.nodes[3]
+    with world.stream(OTHER, 3, 1) as stream:
+        stream.wait()
+        world.members[OTHER] = (1,)
+        world.send([1])
+        assert world.nodes[1].peers().keys() == {world.tunnels[2].key}
+        first = stream.sent + 1
+        run("ip", "netns", "delete", removed.encryption.device.namespace)  # so that it needs a new handshake
+        removed.host.call(removed.kernel.check)
+        assert removed.apply(removed.networks) == {}
+        wait_for("a report", lambda: removed.encryption.check_handshakes() or removed.encryption.device.unreachable)
+        assert removed.encryption.device.unreachable == ("node1",)
+        assert max(stream.arrivals) < first
+        world.members[OTHER] = MEMBERS[OTHER]
+        world.send([1])
+        stream.wait()
+    removed.encryption.check_handshakes()
+    assert not removed.encryption.device.unreachable
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("version", "mtu"), [(6, 1370), (4, 1390)], ids=["IPv6 nodes", "IPv4 nodes"])
+def test_09_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int, mtu: int) -> None:
+    for number, node in world.nodes.items():
+        node.host.ip(f"address replace fd55::{number}/64 dev eth0 nodad")
+        node.address = f"fd55::{number}" if version == 6 else f"192.168.55.{number}"
+    world.send()
+    assert f" mtu {mtu} " in world.nodes[1].host.call(run, "ip", "link", "show", device_name(network_id(SECRET)))
+    with (
+        world.nodes[2].containers[SECRET].call(udp_server, 7000) as server,
+        world.nodes[1].containers[SECRET].call(udp_client, address(SECRET, 2), 7000) as client,
+        world.capture(1) as capture,
+    ):
+        client.setsockopt(socket.IPPROTO_IP, _MTU_DISCOVER, _DO_NOT_FRAGMENT)
+        wait_for("the datagram arrives", lambda: client.send(MARKER.ljust(mtu - 28)) and arrives(server, 1))
+    large = {(len(frame), frame[14] >> 4) for frame in capture.frames if len(frame) > 1000}
+    assert large == {(1514, version)}
+    assert not any(
+        frame[20] == 44 if version == 6 else frame[20] & 0x20 for frame in capture.frames if len(frame) > 1000
+    )
+
+
+@pytest.mark.nightly
+def test_10_speed_of_one_connection(world: World) -> None:
+    def receive(server: socket.socket) -> float:
+        with server.accept()[0] as connection:
+            began, size = time.monotonic(), 0
+            while (elapsed := time.monotonic() - began) < 2:
+                size += len(connection.recv(1 << 20))
+        return size / elapsed
+
+    for name, network in (("plain", PLAIN), ("encrypted", SECRET)):
+        sender, receiver = (world.nodes[number].containers[network] for number in (1, 2))
+        sender.ip(f"link set eth0 mtu {1390 if network == SECRET else 1450}")
+        with receiver.call(socket.create_server, ("", 7000)) as server:
+            speed = receiver.begin(receive, server)
+            with sender.call(tcp_client, address(network, 2), 7000) as client, suppress(ConnectionError):
+                while True:
+                    client.sendall(bytes(1 << 16))
+        print(f"{name}: {speed.result() / 1e6:.1f} MB/s")
+        assert speed.result() > 0
+
+
+@pytest.mark.nightly
+def test_09_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(world: World) -> None:
+    node, key = world.nodes[2], world.tunnels[1].key
+    node.address = "192.168.55.200"  # no host has this address, so node 1 must learn the endpoint
+    with closing(node.host.call(Nftables)) as nftables:
+        nftables.run(
+            "table ip nat { chain out { type nat hook postrouting priority 100; "
+            f"udp sport {PORT} masquerade to :40000; }}; }}"
+        )
+    run("ip", "netns", "delete", node.encryption.device.namespace)
+    node.host.call(run, "conntrack", "-F")
+    node.host.call(node.kernel.check)
+    world.send([1, 2])
+    wait_for(
+        "the keepalive", lambda: node.encryption.check_handshakes() or node.peers()[key].peer.keepalive == KEEPALIVE
+    )
+    with world.capture(1) as capture, world.stream(SECRET, 1, 2) as stream:
+        stream.wait()
+        world.nodes[1].host.call(world.nodes[1].kernel.check)
+        world.send([1])
+        world.nodes[1].encryption.check_handshakes()
+        stream.wait()
+    assert capture.to_port(40000)
+    assert world.nodes[1].peers()[world.tunnels[2].key].peer.keepalive == 0
+
+
+@pytest.mark.nightly
+def test_10_node_sets_and_reads_many_peers(world: World) -> None:
+    node, networks = world.nodes[3], world.networks(3)
+    network, peers = networks[network_id(OTHER)], {}
+    for number in range(500):
+        last = f"{number // 250 + 1}.{number % 250 + 1}"
+        tunnel = Tunnel(os.urandom(31) + b"\1", f"100.64.{last}")
+        peers[last] = NetworkPeer(last, (f"10.{OTHER}.{last}",), last, f"192.168.{last}", tunnel=tunnel)
+    began = time.monotonic()
+    assert node.apply({network.id: replace(network, peers={**network.peers, **peers})}) == {}
+    print(f"500 new peers: {time.monotonic() - began:.2f} s")
+    found = {key: (state.peer.address, state.peer.endpoint) for key, state in node.peers().items()}
+    assert found.pop(world.tunnels[1].key)
+    assert found == {peer.tunnel.key: (peer.tunnel.address, peer.node_addr) for peer in peers.values() if peer.tunnel}
+    world.send([3])
+    assert len(node.peers()) == 1
+
+
+@pytest.mark.nightly
+def test_10_node_without_encrypted_networks_has_no_tunnel(world: World) -> None:
+    node = world.nodes[3]
+    assert node.apply({}) == {}
+    assert not node.namespace.exists()
+    wait_for("the port is closed", lambda: f":{PORT}" not in node.host.call(run, "ss", "-lun"))

@@ -1,0 +1,41 @@
+"""A native node on Debian's kernel, with systemd, cgroup v2, crun and AppArmor."""
+
+import compileall
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.system.qemu import emulated, run_in_qemu
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+
+_PACKAGES = ("core", "identity", "ingress", "manager", "proto", "pyswarm", "raft", "worker", "tests/support")
+_CONTRACT = """
+dpkg-deb --fsys-tarfile "$1" | tar -x --keep-directory-symlink -C /
+export TMPDIR=/var/lib/containers  # it also hides podman's cache; overlayfs cannot write to the guest's root
+mkdir -p $TMPDIR && mount -t tmpfs tmpfs $TMPDIR
+"$0" -c 'from tests.support.contract.sandbox import failures; exit("".join(failures("native").values()) or None)'
+grep pyswarm-default /sys/kernel/security/apparmor/profiles
+"""
+
+
+@pytest.fixture
+def apparmor(tmp_path: Path) -> str:
+    """Return the path of Debian's package."""
+    for package in _PACKAGES:  # the guest is slow
+        compileall.compile_dir(package, quiet=1)
+    subprocess.run(["apt-get", "-qq", "download", "apparmor"], cwd=tmp_path, check=True)
+    return str(next(tmp_path.glob("*.deb")))
+
+
+@emulated
+def test_06_tasks_are_confined_or_fail(apparmor: str) -> None:
+    command = [sys.executable, "-m", "tests.support.processes.emulated_node", apparmor]
+    run_in_qemu(command, timeout=1700, slow_clock=True, systemd=True)
+
+
+@emulated
+def test_04_contract_holds_with_crun_on_cgroup_v2(apparmor: str) -> None:
+    run_in_qemu(["sh", "-ec", _CONTRACT, sys.executable, apparmor], timeout=1700, slow_clock=True, systemd=True)

@@ -1,0 +1,98 @@
+"""The native executor's store, with podman and a real registry."""
+
+import asyncio
+import io
+from collections.abc import Iterator
+
+import pytest
+
+from core.docker.image_archive import read_archive
+from pyswarm.client.deployment.build_or_pull import Lookup, lookup_for
+from pyswarm.client.errors import ApiError
+from tests.support.servers.registry import credentials
+from tests.support.servers.registry_files import (
+    ARCHITECTURE,
+    OTHER_ARCHITECTURE,
+    RegistryFiles,
+    layer,
+    loopback_registry,
+)
+from worker.executor.containers import NoImage
+from worker.executor.native.images.registries import look_up
+from worker.executor.native.images.store import NativeImages
+from worker.task_errors import TaskError
+
+pytestmark = [pytest.mark.root, pytest.mark.programs("podman", "skopeo", "docker-registry", "zstd")]
+
+AUTH = credentials()
+BASE = layer(("base", b"1"))
+
+
+@pytest.fixture(scope="module")
+def registry(tmp_path_factory) -> Iterator[RegistryFiles]:
+    with loopback_registry(tmp_path_factory.mktemp("registry")) as found:
+        yield found
+
+
+@pytest.fixture
+def images(tmp_path) -> NativeImages:
+    return NativeImages(tmp_path / "état folder" / "images")
+
+
+async def test_pulled_image_has_its_layers_and_its_whole_configuration(images, registry, tmp_path, monkeypatch) -> None:
+    config = {"Healthcheck": {"Test": ["CMD", "true"]}, "Shell": ["sh"]}
+    digest = registry.add("app:1", BASE, layer(("top", b"2")), compression="zstd", **config)["digest"]
+    name = f"{registry.address}/app:1@{digest}"
+    with pytest.raises(NoImage):
+        await images.acquire("task", name)
+    await images.pull(name, AUTH)
+    async with images.save(name) as chunks:
+        archive = b"".join([chunk async for chunk in chunks])
+    (saved,) = await asyncio.to_thread(read_archive, io.BytesIO(archive), tmp_path)
+
+    monkeypatch.setattr(images._podman, "run", None)  # a start runs no podman
+    image = await images.acquire("task", name)
+    assert [[path.name for path in folder.iterdir()] for folder in image.layers] == [["top"], ["base"]]
+    assert image.config == config
+    assert image.id in saved.blobs
+    with pytest.raises(NoImage):
+        await images.acquire("other", name, f"linux/{OTHER_ARCHITECTURE}")
+
+
+async def test_look_up_finds_digests_and_platforms_without_a_pull(registry) -> None:
+    own, other = registry.add("both:own", BASE), registry.add("both:other", BASE, architecture=OTHER_ARCHITECTURE)
+    digest = registry.add_index("both:1", own, other)
+    index, single = await asyncio.gather(*(look_up(f"{registry.address}/both:{tag}", AUTH) for tag in ("1", "own")))
+    assert index.manifest["digest"] == digest
+    assert {item["architecture"] for item in index.platforms} == {ARCHITECTURE, OTHER_ARCHITECTURE}
+    assert single.manifest | {"platform": single.platforms[0]} == own
+
+
+async def test_deployments_can_tell_a_missing_image_from_refused_credentials(images, registry) -> None:
+    registry.add("private:1", BASE)
+    for tag, auth, meaning in ((2, AUTH, Lookup.MISSING), (1, credentials("hunter2"), Lookup.DENIED)):
+        with pytest.raises(TaskError) as caught:
+            await images.check_access(f"{registry.address}/private:{tag}", auth)
+        assert lookup_for(ApiError(500, str(caught.value))) is meaning, caught.value
+        assert "hunter2" not in str(caught.value)
+
+
+async def test_cleaning_keeps_a_nameless_image_until_its_last_container_is_removed(images, registry) -> None:
+    name = f"{registry.address}/moving:1"
+    registry.add("moving:1", BASE)
+    await images.pull(name, AUTH)
+    parent = await images.acquire("old", name)
+    registry.add("moving:1", BASE, layer(("child", b"")))
+    await images.pull(name, AUTH)
+    child = await images.acquire("new", name)
+    with pytest.raises(TaskError, match="a container uses"):
+        await images.remove(name)
+
+    images.release("new")
+    await images.remove(name)
+    await images.clean()
+    assert await images.ids() == [parent.id]
+    assert [folder.exists() for folder in child.layers] == [False, True]
+    images.release("old")
+    await images.clean()
+    assert not parent.layers[0].exists()

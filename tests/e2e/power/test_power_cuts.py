@@ -1,0 +1,35 @@
+"""Power cuts that lose unsynced data."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from pyswarm.tools.dev import Host, LabError, disk
+from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.damaged_images import DISK, check_cut_in_a_pull
+
+pytestmark = pytest.mark.lab
+
+
+@pytest.fixture(scope="module")
+def cluster(shared) -> Iterator[Cluster]:
+    shared.close()
+    with new_hosts(1, 1, native=["w1"], disk_size=DISK) as hosts:
+        hosts.form(*SLOW_HEARTBEAT)
+        yield hosts
+
+
+@pytest.fixture(params=["m1", "w1"], ids=["engine", "native"])
+def host(cluster: Cluster, request) -> Host:
+    return cluster.host(request.param)
+
+
+def test_a_cut_is_refused_for_the_file_system_of_another_host(cluster: Cluster) -> None:
+    m1, w1 = cluster.hosts
+    with pytest.raises(LabError, match="is not on the file system"):
+        disk.shut_down(w1.path("/srv/host"), m1.disk / disk.IMAGE)
+    w1.run("touch", "/srv/host/still-writable")
+
+
+def test_tasks_get_intact_images_after_a_cut_in_a_pull_and_after_a_load(cluster: Cluster, host: Host) -> None:
+    check_cut_in_a_pull(cluster, host)

@@ -1,0 +1,82 @@
+"""Deployments and rollbacks between this version and 0.3.0, which has no releases."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.lab.cluster import fetch, ignoring_errors, new_hosts
+from tests.support.lab.lab_shop import SERVE, Shop, script, web, with_migration
+from tests.support.servers.versions import RELEASE_0_3, unpack
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+
+DEPLOY = ("deploy", "--resolve-image=never", "--detach=false", "shop")
+
+
+def test_each_client_deploys_to_each_cluster_and_an_upgrade_keeps_swarms_defaults(tmp_path: Path) -> None:
+    source = unpack(RELEASE_0_3, tmp_path / "released")
+    with new_hosts(managers=1, workers=0) as cluster:
+        shop, api = Shop(cluster, tmp_path), cluster.api("m1")
+
+        def old_client(*arguments: str) -> None:
+            cluster.host("m1").run("env", "-C", str(tmp_path), f"PYTHONPATH={source}", "pyswarm", "stack", *arguments)
+
+        def write(version: int) -> None:
+            quick = {"update_config": {"monitor": "1s"}, "rollback_config": {"monitor": "1s"}}
+            shop.write({"web": script("exec sleep 1d", environment={"VERSION": version}, deploy=quick)})
+
+        def version() -> int:
+            (task,) = cluster.running("shop_web")
+            return int(task["Spec"]["ContainerSpec"]["Env"][0].removeprefix("VERSION="))
+
+        cluster.start_daemon_from(source, "m1")
+        cluster.form("--dispatcher-heartbeat", "20s")
+        for number in (1, 2):
+            write(number)
+            shop.run(*DEPLOY)
+        shop.run("rollback", "shop")
+        assert version() == 1
+        assert "update pyswarm on all managers" in shop.run("releases", "shop", exit_code=1)
+        assert "update pyswarm on all managers" in shop.run(*DEPLOY, "--release-policy=safe", exit_code=1)
+
+        tasks = shop.running()
+        cluster.stop_daemon("m1")
+        cluster.start_daemons("m1")
+        wait_for("the cluster has releases", ignoring_errors(lambda: api.get("/swarm")["FeatureLevel"] >= 6))
+        assert "ReleasePolicy" not in api.get("/swarm")["Spec"]
+        write(1)
+        shop.run(*DEPLOY)
+        assert shop.running() == tasks
+        shop.run("rollback", "shop")  # the state that was stored before the upgrade
+        assert version() == 2
+
+        write(3)
+        shop.run(*DEPLOY)
+        assert [release["State"] for release in shop.releases()] == ["succeeded"]
+        for roll_back in (old_client, shop.run):
+            write(4)
+            old_client(*DEPLOY)
+            assert version() == 4
+            assert "without a release: shop_web" in shop.run("releases", "shop")
+            roll_back("rollback", "shop")
+            assert version() == 3
+
+
+def test_release_waits_for_its_migration_and_is_reverted_on_a_worker_of_the_earlier_version(tmp_path: Path) -> None:
+    def services(version: str, text: str = SERVE) -> dict:
+        on_worker = {"deploy": {"placement": {"constraints": ["node.role==worker"]}}}
+        found = with_migration(web(version, text, ports=["8080:80"]), f"sleep {version}")
+        return {name: service | on_worker for name, service in found.items()}
+
+    with new_hosts(managers=1, workers=1) as cluster:
+        cluster.start_daemon_from(unpack(RELEASE_0_3, tmp_path / "released"), "w1")
+        cluster.form("--dispatcher-heartbeat", "20s")
+        shop = Shop(cluster, tmp_path)
+        for version in "12":
+            shop.deploy(services(version), "--rollback-on-failure")
+        (task,) = cluster.running("shop_web")
+        assert max(run["Status"]["Timestamp"] for run in cluster.tasks("shop_migrate")) < task["CreatedAt"]
+        assert "| broken" in shop.deploy(services("3", "echo broken; exit 1"), "--rollback-on-failure", exit_code=1)
+        assert [release["State"] for release in shop.releases()] == ["reverted", "succeeded", "succeeded"]
+        wait_for("the last good version serves", lambda: fetch(cluster.host("m1").address, 8080) == "2")

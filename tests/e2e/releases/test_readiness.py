@@ -1,0 +1,134 @@
+"""Updates of services that start slowly or use their ports in unusual ways. The files have no health check."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.lab.cluster import Cluster
+from tests.support.lab.images import build_images, load_images
+from tests.support.lab.lab_shop import SERVE, Shop, safe_cluster, script, steady_requests, web
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+SLOW = f"sleep 8; {SERVE}"
+APPLICATION = """import os, time
+time.sleep(20)
+def application(environ, start_response):
+    start_response("200 OK", [])
+    return [os.environ["VERSION"].encode()]
+"""
+QUICK_END = {"update_config": {"monitor": "1s"}}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with safe_cluster(managers=1) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
+    yield (shop := Shop(cluster, tmp_path))
+    shop.run("rm", "shop")
+
+
+def on(node: str, replicas: int = 1) -> dict[str, Any]:
+    return {"replicas": replicas, "placement": {"constraints": [f"node.hostname=={node}"]}}
+
+
+def cgi(commands: str) -> str:
+    """Return the script of a server that runs `commands` for each request."""
+    file = "/www/cgi-bin/index.cgi"
+    write = f"mkdir -p /www/cgi-bin; printf '#!/bin/sh\\n%s' '{commands}' > {file}; chmod +x {file}"
+    return f"{write}; exec httpd -f -p 80 -h /www"
+
+
+def wait_until_open(shop: Shop, service: str) -> None:
+    """Wait until the agent has reported the port of a first task, which did not wait for it."""
+    wait_for(
+        f"{service} listens",
+        lambda: any(task["Status"]["Readiness"].get("OpenPorts") for task in shop.cluster.running(f"shop_{service}")),
+    )
+
+
+def test_gunicorn_that_loads_for_20_seconds_fails_no_request(shop: Shop) -> None:
+    build_images(base := str(Path(__file__).with_name("django")))
+    load_images(shop.cluster, {"m1": [base]})
+    (shop.folder / "slow.py").write_text(APPLICATION)
+    (shop.folder / "Dockerfile").write_text("FROM django\nCOPY slow.py /\n")
+
+    def gunicorn(version: str, deploy: dict[str, Any]) -> dict[str, Any]:
+        service = web(version, "exec gunicorn --bind 0.0.0.0:80 --timeout 90 slow", build=".", deploy=deploy)
+        return {"web": {key: value for key, value in service.items() if key != "image"}}
+
+    shop.deploy(gunicorn("1", on("m1")))
+    with shop.requests() as requests:
+        for version, deploy in (("2", on("m1")), ("3", on("w1")), ("3", {"replicas": 3}), ("4", {"replicas": 3})):
+            shop.deploy(gunicorn(version, deploy))
+            requests.wait_for(version)
+    assert requests.failures == []
+    assert len({task["NodeID"] for task in shop.cluster.running("shop_web")}) == 2
+
+
+def test_slow_server_with_a_published_port_fails_no_request_in_updates_and_a_scale_up(shop: Shop) -> None:
+    shop.deploy({"web": web("1", SLOW, ports=["8080:80"])})
+    wait_until_open(shop, "web")
+    with steady_requests(shop.cluster.host("m1").address, 8080, host="") as requests:
+        for version, deploy in (("2", on("m1")), ("3", on("w1")), ("3", on("w1", 3))):
+            shop.deploy({"web": web(version, SLOW, ports=["8080:80"], deploy=deploy)})
+            requests.wait_for(version)
+    assert requests.failures == []
+
+
+def test_advice_to_expose_a_port_behind_a_proxy_ends_its_outages(shop: Shop) -> None:
+    proxy = web(
+        "proxy", cgi('body=$(wget -qO- http://app/) && echo Status: 200 OK || echo Status: 502 X; echo; echo "$body"')
+    )
+    shop.deploy({"web": proxy | {"depends_on": ["app"]}, "app": script(SERVE, environment={"VERSION": "1"})})
+    wait_until_open(shop, "app")
+    services = {"web": proxy | {"depends_on": ["app"]}, "app": script(SLOW, environment={"VERSION": "2"})}
+    shop.write(services)
+    assert "add `expose: [80]`" in shop.run("plan", "--resolve-image=never", "shop", exit_code=2)
+    services["app"]["expose"] = [80]
+    with shop.requests() as requests:
+        assert "!" not in shop.deploy(services)
+        requests.wait_for("2")
+    assert requests.failures == []
+
+
+def test_unused_ports_and_peers_that_need_each_other_block_no_deployment(shop: Shop) -> None:
+    for version in "12":
+        keys = {"environment": {"VERSION": version}, "deploy": QUICK_END}
+        services = {
+            "udp": script("exec sleep 3600", ports=["5353:53/udp"], **keys),
+            "unused": script("exec sleep 3600", ports=["8081:80"], **keys),
+            "late": script(f"sleep 900; {SERVE}", ports=["8082:80"], **keys),
+            "one": script(f"until nslookup -type=a two.; do sleep 1; done; {SERVE}", ports=["8083:80"], **keys),
+            "two": script(f"until nslookup -type=a one.; do sleep 1; done; {SERVE}", ports=["8084:80"], **keys),
+        }
+        shop.deploy(services)
+        for name in services:
+            (task,) = shop.cluster.running(f"shop_{name}")
+            assert task["Spec"]["ContainerSpec"]["Env"] == [f"VERSION={version}"]
+        wait_until_open(shop, "one")
+        wait_until_open(shop, "two")
+
+
+def test_server_error_is_ready_only_while_the_old_task_responds_with_one(shop: Shop) -> None:
+    failing = cgi("echo Status: 500 X; echo")
+    shop.deploy({"web": web("1", deploy=QUICK_END)})
+    assert "status 500" in shop.deploy({"web": web("2", failing, deploy=QUICK_END)}, "--timeout=30s", exit_code=1)
+    shop.deploy({"web": web("3", failing, deploy={"labels": {"pyswarm.ready": "off"}, **QUICK_END})})
+    shop.deploy({"web": web("4", failing, deploy=QUICK_END)})
+
+
+@pytest.mark.parametrize("node", ["m1", "w1"])
+def test_volume_of_an_image_is_reported(shop: Shop, node: str) -> None:
+    (shop.folder / "Dockerfile").write_text("FROM busybox\nVOLUME /state /named\n")
+    service = {"build": ".", "command": "sleep 3600", "stop_grace_period": "0s", "volumes": [f"{node}:/named"]}
+    output = shop.deploy({"app": service | {"deploy": on(node)}}, volumes={node: {}})
+    for text in (output, shop.run("plan", "--resolve-image=never", "shop")):
+        assert "the data of shop_app in /state is lost with each task" in text
+        assert "in /named is lost" not in text

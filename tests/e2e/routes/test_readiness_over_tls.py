@@ -1,0 +1,33 @@
+"""The readiness check of a route with `protocol: https`. This process takes the place of the task."""
+
+import asyncio
+import os
+import ssl
+
+import pytest
+from aiohttp import web
+
+from core.model import ReadyState, Task, TaskSpec
+from core.model.routes import Route
+from core.settings.routes import route_labels
+from tests.support.data.own_certificates import OwnAuthority
+from tests.support.memory.acme_leader import serving
+from tests.support.ports import free_port
+from worker.executor.readiness import ReadinessCheck
+
+pytestmark = pytest.mark.root
+
+
+async def test_task_with_any_certificate_is_ready_once_it_responds_without_a_server_error(tmp_path):
+    (tmp_path / "pem").write_bytes(OwnAuthority().issue("other.test").both)
+    context, port, statuses = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), free_port(), [200, 503]
+    context.load_cert_chain(tmp_path / "pem")
+
+    async def respond(request):
+        return web.Response(status=statuses.pop())
+
+    labels = route_labels([Route("shop.test", port=port, protocol="https")])
+    check = ReadinessCheck(Task(spec=TaskSpec(service_labels=labels)), os.getpid(), frozenset([port]))
+    async with serving(respond, "0.0.0.0", port, context), asyncio.timeout(60):
+        await check.until_ready(print)
+    assert (check.latest.state, statuses) == (ReadyState.READY, [])

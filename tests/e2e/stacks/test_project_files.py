@@ -1,0 +1,70 @@
+"""A deployment copies the project's files to hosts that do not see them, and turns written folders into volumes."""
+
+import os
+
+import pytest
+
+from tests.support.lab.project_stacks import Project
+from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.lab
+
+
+@pytest.fixture
+def project(cluster, tmp_path):
+    found = Project(cluster, tmp_path / "project")
+    yield found
+    cluster.pyswarm("m1", "stack", "rm", "shop")
+
+
+def test_changed_content_rolls_its_services_and_a_rollback_returns_to_the_earlier(cluster, project):
+    project.write({"html/größe.txt": "one", "html/cache/large": "hidden", "app.conf": "conf", "html/key": "key"})
+    os.chown(project.folder / "html/key", 7, 7)
+    (project.folder / "html/key").chmod(0o600)
+    project.service("web", "./html:/www:ro", "/www/cache", "./app.conf:/www/new/conf", node="w1", user="7")
+    project.service("api", "./app.conf:/conf", node="w1")
+    assert "mounts ./html at /www: a copy that is deployed with the stack (2 files" in project.run("plan", check=False)
+    project.deploy()
+    assert project.shell("web", "cd /www; echo more >>new/conf; cat gr* key new/conf; ls cache") == "onekeyconfmore\n"
+    assert project.shell("api", "cat /conf") == "conf"
+    tasks = project.tasks()
+    plan = project.run("plan")
+    assert "No changes." in plan
+    assert str(project.folder) not in plan + cluster.pyswarm("m1", "service", "inspect", "shop_web")
+
+    project.write({"html/größe.txt": "two"})
+    project.deploy()
+    assert project.shell("web", "cat /www/gr*") == "two"
+    assert [name for name, task in project.tasks().items() if task != tasks[name]] == ["web"]
+    assert "./html (content " in cluster.pyswarm("m1", "service", "history", "shop_web")
+    cluster.pyswarm("m1", "stack", "rollback", "--detach=false", "shop")
+    assert project.shell("web", "cat /www/gr*") == "one"
+
+    unpacked = cluster.host("w1").path("/var/lib/pyswarm/files")
+    assert len(list(unpacked.glob("archives/*"))) == 1
+    project.service("web", node="w1")
+    project.service("api", node="w1")
+    project.deploy()
+    wait_for("the node has removed the files", lambda: not list(unpacked.glob("*/*")))
+
+
+def test_written_folder_is_filled_once_and_shared(cluster, project):
+    project.write({"data/rows": "first", "data/sub/more": "more", "acme.json": ""})
+    project.service("db", "./data:/data", "./missing:/etc/empty", "./acme.json:/acme.json")
+    project.service("reader", "./data/sub:/sub:ro")
+    project.deploy()
+    assert project.shell("db", "cat /data/rows; stat -c ' %u %a' /etc/empty") == "first 0 755\n"
+    project.shell("db", "rm /data/rows; echo written >/data/sub/more; echo key >/acme.json")
+    assert (
+        project.shell("reader", "cat /sub/more; touch /sub/x 2>/dev/null || echo read-only") == "written\nread-only\n"
+    )
+
+    tasks = project.tasks()
+    project.write({"data/rows": "second"})
+    assert "./data is NOT deployed" in project.deploy()
+    assert project.tasks() == tasks
+    assert "--project-paths copy" in project.run("deploy", "--project-paths", "node", check=False)
+    cluster.pyswarm("m1", "stack", "rm", "shop")
+    project.deploy()
+    assert project.shell("db", "ls /data; cat /data/sub/more /acme.json") == "sub\nwritten\nkey\n"
+    assert (project.folder / "data/sub/more").read_text() == "more"

@@ -1,0 +1,22 @@
+"""Runs the pyswarm command in the test's process. This is ten times faster than a new process."""
+
+import io
+import shlex
+import sys
+from contextlib import redirect_stderr, redirect_stdout
+
+import pytest
+
+from pyswarm.cli.main import main
+from tests.support.commands.docker_cli import Result
+
+
+def pyswarm(arguments: str, stdin: str = "") -> Result:
+    out, err = io.TextIOWrapper(io.BytesIO(), "utf-8"), io.StringIO()
+    with pytest.MonkeyPatch.context() as patch, redirect_stdout(out), redirect_stderr(err):
+        patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin.encode())))
+        patch.setattr(sys, "argv", ["pyswarm", *shlex.split(arguments)])
+        with pytest.raises(SystemExit) as ended:
+            main()
+    out.seek(0)
+    return Result(int(ended.value.code or 0), out.read(), err.getvalue())

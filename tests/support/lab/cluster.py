@@ -1,0 +1,353 @@
+"""Controls a cluster on the lab's hosts. Each host has its own network namespace and engine."""
+
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from http.client import HTTPConnection, HTTPException
+from ipaddress import IPv4Network
+from pathlib import Path
+from socket import create_connection
+from threading import current_thread, main_thread
+from typing import Any
+
+import psutil
+
+from core.errors import PyswarmError
+from pyswarm.client.connection import Client
+from pyswarm.client.lookups import manager_address
+from pyswarm.common.socket_path import DEFAULT_SOCKET
+from pyswarm.daemon.config import NATIVE_SOCKET
+from pyswarm.daemon.node.addresses import parse_host_port
+from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
+from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
+from pyswarm.tools.dev.init import ENGINE_SOCKET
+from tests.support.commands.pyswarm_here import pyswarm
+from tests.support.servers.engine_api import EngineApi
+from tests.support.waiting import wait_for
+
+SERVE = "mkdir -p /www && hostname > /www/index.html && exec httpd -f -p 80 -h /www"
+_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+NUMBER = int(os.environ.get("PYSWARM_TEST_LAB", "81")) + _WORKER
+"""Parallel test runs and their workers need different numbers."""
+CONFIG = LabConfig(
+    name=f"pstest{NUMBER}", root=Path(f"/var/lib/pyswarm-test{NUMBER}"), subnet=IPv4Network(f"10.213.{NUMBER}.0/24")
+)
+
+_CALLS = (
+    *(
+        "ca",
+        "config",
+        "info",
+        "join-token",
+        "leave",
+        "metrics",
+        "network",
+        "node",
+        "path",
+        "router",
+        "secret",
+        "service",
+        "stack",
+    ),
+    *("stats", "swarm", "unlock", "unlock-key", "update", "volume"),
+)
+HOST_NETWORK = ("--network", "host")
+"""For services whose network does not matter: containers without a network of their own take half the CPU time."""
+SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
+"""Keeps a node ready while its daemon restarts on a slow machine."""
+SWARM_POLICY = ("--release-policy", "swarm", "--release-history", "0")
+"""The settings of an upgraded cluster, with which deployments are quick. Tests of `safe` give their own flags."""
+SILENCE = 10.0
+"""With `SLOW_HEARTBEAT`, a node is down after this many seconds without a heartbeat."""
+
+
+class Cluster:
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+        self._without_releases: set[str] = set()
+        """The hosts whose daemons were started from a version that refuses SWARM_POLICY."""
+
+    def host(self, name: str) -> Host:
+        return self.lab.host(name)
+
+    @property
+    def hosts(self) -> list[Host]:
+        return self.lab.hosts
+
+    def api(self, name: str) -> Client:
+        return Client(f"unix://{self.host(name).path(DEFAULT_SOCKET)}")
+
+    def pyswarm(self, name: str, *arguments: str, check: bool = True, input: bytes | None = None) -> str:
+        """Run a pyswarm command on the host, and return its output.
+
+        Commands that only call the daemon run in this process, because a new process would take much longer.
+        """
+        if arguments[0] in _CALLS and current_thread() is main_thread():
+            socket = self.host(name).path(DEFAULT_SOCKET)
+            result = pyswarm(shlex.join(("--host", f"unix://{socket}", *arguments)), (input or b"").decode())
+            if check and result.exit:
+                raise LabError(f"{name}: pyswarm {shlex.join(arguments)} failed ({result.exit}): {result.stderr}")
+            return result.stdout + result.stderr
+        done = self.host(name).run("pyswarm", *arguments, check=check, input=input, timeout=120)
+        return (done.stdout + done.stderr).decode()
+
+    def dev(self, *arguments: str) -> None:
+        """Run `pyswarm dev` on this machine, not on a host of the lab."""
+        config = self.lab.config
+        own = {"NAME": config.name, "ROOT": str(config.root), "SUBNET": str(config.subnet)}
+        environment = os.environ | {f"PYSWARM_DEV_{key}": value for key, value in own.items()}
+        command = [sys.executable, "-m", "pyswarm", "dev", *arguments]
+        subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
+
+    def init(self, name: str = "m1", *arguments: str) -> None:
+        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *self._policy(name), *arguments)
+
+    def _policy(self, name: str) -> Sequence[str]:
+        return () if name in self._without_releases else SWARM_POLICY
+
+    def token(self, role: str, manager: str = "m1") -> str:
+        token: str = self.api(manager).get("/swarm")["JoinTokens"][role.capitalize()]
+        return token
+
+    def join(self, name: str, role: str, manager: str = "m1", **fields: str) -> None:
+        """Join a host to the cluster through the API, because the command takes longer. `fields` are further fields of
+        the request.
+
+        The node advertises an interface, not an address, so its address may change. A hardened host advertises its
+        labelled address.
+        """
+        self.start_daemons(name)
+        port = parse_host_port(manager_address(self.api(manager))).port
+        remotes, token = [f"{self.host(manager).address}:{port}"], self.token(role, manager)
+        request = {"RemoteAddrs": remotes, "JoinToken": token, "AdvertiseAddr": self._advertised(name), **fields}
+        self.api(name).post("/swarm/join", request)
+
+    def _advertised(self, name: str) -> str:
+        host = self.host(name)
+        return host.address if host.hardened else "eth0"
+
+    def start_daemons(self, *names: str) -> None:
+        """Start the daemons that do not run, and wait until all answer."""
+        for name in names:
+            if not self.api(name).is_up():
+                self.host(name).start_daemon()
+        for name in names:
+            wait_for(f"the daemon of {name} answers", self.api(name).is_up)
+
+    def start_daemon_from(self, source: Path, name: str) -> None:
+        """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
+        package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon"  # moved after 0.2.0
+        if (source / "core").exists() and not (source / "core/model/releases.py").exists():
+            self._without_releases.add(name)
+        start = f"from {package}.launch import detached; detached({DEFAULT_SOCKET!r})"
+        self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
+        wait_for(f"the daemon of {name} answers", self.api(name).is_up)
+
+    def form(self, *settings: str, hosts: Sequence[Host] = ()) -> None:
+        """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
+        names = [host.name for host in hosts or self.hosts]
+        self.start_daemons(*names)
+        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *self._policy("m1"), *settings)
+        for name in names[1:]:
+            self.join(name, "manager" if name.startswith("m") else "worker")
+        self.wait_ready(len(names))
+
+    def nodes(self, manager: str = "m1") -> dict[str, Any]:
+        return {node["Description"]["Hostname"]: node for node in self.api(manager).get("/nodes")}
+
+    def wait_ready(self, count: int, manager: str = "m1") -> None:
+        def ready() -> bool:
+            return sum(node["Status"]["State"] == "ready" for node in self.nodes(manager).values()) == count
+
+        wait_for(f"{count} ready nodes", ignoring_errors(ready))
+
+    def leader(self) -> str:
+        def ask() -> str:
+            for host in self.hosts:
+                if host.pid is None or not host.name.startswith("m"):
+                    continue
+                try:
+                    nodes = self.nodes(host.name)
+                except (PyswarmError, OSError):  # ask the next manager
+                    continue
+                for name, node in nodes.items():
+                    if (node.get("ManagerStatus") or {}).get("Leader"):
+                        return name
+            return ""
+
+        return wait_for("a leader", ask)
+
+    def serve(self, service: str, replicas: int, port: int, manager: str = "m1", *arguments: str) -> None:
+        """Create a service whose tasks answer HTTP requests with their host names."""
+        flags = ("--replicas", str(replicas), "--publish", f"{port}:80", "--restart-delay", "0s")
+        flags += ("--stop-grace-period", "1s")  # the server ignores SIGTERM
+        self.pyswarm(manager, "service", "create", "--name", service, *flags, *arguments, "busybox", "sh", "-c", SERVE)
+
+    def tasks(self, service: str, manager: str = "m1", **filters: str) -> list[Any]:
+        wanted = {"service": {service: True}, **{key.replace("_", "-"): {v: True} for key, v in filters.items()}}
+        found: list[Any] = self.api(manager).get("/tasks", {"filters": wanted})
+        return found
+
+    def running(self, service: str, manager: str = "m1") -> list[Any]:
+        return [
+            task
+            for task in self.tasks(service, manager, desired_state="running")
+            if task["Status"]["State"] == "running"
+        ]
+
+    def wait_running(self, service: str, count: int, manager: str = "m1") -> list[Any]:
+        def enough() -> list[Any]:
+            found = self.running(service, manager)
+            return found if len(found) == count else []
+
+        return wait_for(f"{count} running tasks of {service}", ignoring_errors(enough))
+
+    def answers(self, host: Host, port: int, count: int) -> set[str]:
+        """Send requests until there are `count` different responses."""
+        seen: set[str] = set()
+
+        def ask() -> bool:
+            if response := fetch(host.address, port):
+                seen.add(response)
+            return len(seen) >= count
+
+        wait_for(f"{count} different answers from {host.name}:{port}", ask)
+        return seen
+
+    def containers(self, name: str, all: bool = False, **filters: list[str]) -> list[str]:
+        """Return the ids of the host's running containers. `all` includes those that do not run."""
+        host = self.host(name)
+        engine = EngineApi(host.path(str(DEFAULT_STATE_DIR / NATIVE_SOCKET) if host.native else ENGINE_SOCKET))
+        try:
+            return [container["Id"] for container in engine.containers(all, **filters)]
+        except OSError as error:
+            raise LabError(f"the engine of {name} does not answer: {error}") from None
+
+    def daemon(self, name: str) -> int:
+        """Return the daemon's process id on this machine. On the host `name`, the id is different."""
+        for pid, command in self.host(name).processes().items():
+            if " daemon" in command and "pyswarm" in command:
+                return pid
+        raise AssertionError(f"no daemon runs on {name}")
+
+    def stop_daemon(self, name: str) -> None:
+        os.kill(self.daemon(name), signal.SIGTERM)
+        wait_for(
+            f"the daemon on {name} has ended",
+            lambda: not any(" daemon" in c for c in self.host(name).processes().values()),
+        )
+
+    def follower(self) -> str:
+        leader = self.leader()
+        return next(host.name for host in self.hosts if host.name.startswith("m") and host.name != leader)
+
+    def error(self, name: str) -> str:
+        info = self.pyswarm(name, "info", check=False)
+        return info.partition(" Error: ")[2].partition("\n")[0]
+
+    def wait_for_error(self, name: str, text: str) -> None:
+        wait_for(f"{name} reports the error {text!r}", lambda: text in self.error(name))
+
+
+def ignoring_errors(condition: Callable[[], Any]) -> Callable[[], Any]:
+    """Make `condition` return None if the API fails, for example during an election."""
+
+    def ask() -> Any:
+        try:
+            return condition()
+        except (PyswarmError, TimeoutError):
+            return None
+
+    return ask
+
+
+PYSWARM = str(Path(sys.executable).with_name("pyswarm"))
+"""The path of pyswarm, for `Host.command`. The PATH of the tests' process may lack pyswarm."""
+
+
+def end(process: "subprocess.Popen[Any]") -> None:
+    """End a program that was started with `Host.command`.
+
+    The program is a child of `process`, and `process` does not forward signals.
+    """
+    for program in psutil.Process(process.pid).children():
+        program.terminate()
+    process.wait()
+
+
+@contextmanager
+def port_in_use(host: Host, port: int) -> Iterator[None]:
+    """Keep the host's `port` in use until the block ends."""
+    hold = f"import socket, time; held = socket.create_server(('', {port})); time.sleep(600)"
+    with subprocess.Popen(host.command(sys.executable, "-c", hold)) as holder:
+        try:
+            wait_for(f"port {port} is in use", lambda: accepts(host.address, port))
+            yield
+        finally:
+            end(holder)
+
+
+def accepts(address: str, port: int) -> bool:
+    """Return whether a program accepts connections to the port."""
+    try:
+        create_connection((address, port), timeout=2).close()
+    except OSError:
+        return False
+    return True
+
+
+def fetch(address: str, port: int, timeout: float = 2.0) -> str:
+    """Return the body of GET /, or an empty string after an error."""
+    connection = HTTPConnection(address, port, timeout=timeout)
+    try:
+        connection.request("GET", "/")
+        response = connection.getresponse()
+        return response.read().decode().strip() if response.status == 200 else ""
+    except (OSError, HTTPException):
+        time.sleep(0.05)
+        return ""
+    finally:
+        connection.close()
+
+
+@contextmanager
+def new_hosts(
+    managers: int,
+    workers: int,
+    on_disk: bool = False,
+    hardened: Sequence[str] = (),
+    native: Sequence[str] = (),
+    disk_size: int = 0,
+) -> Iterator[Cluster]:
+    """Create hosts, and remove them when the block ends.
+
+    Without `on_disk`, their disks are in memory, because a busy disk takes long to write and delete thousands of small
+    files. The hosts in `hardened` get a default-deny firewall, a stub resolver and a labelled address. Those in
+    `native` have no Docker Engine. With `disk_size`, each has an ext4 of this many bytes, for `Host.cut_power`; read
+    its files through `Host.path`.
+    """
+    lab = Lab(CONFIG)
+    _remove(lab)
+    try:
+        CONFIG.root.mkdir(mode=0o711)
+        if not on_disk:
+            subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
+        lab.up(managers, workers, hardened=hardened, native=native, disk_size=disk_size)
+        yield Cluster(lab)
+    finally:
+        _remove(lab)
+
+
+def _remove(lab: Lab) -> None:
+    # `down` deletes the files before the unmount. Otherwise they could stay in memory, because hosts of other labs may
+    # have a copy of the mount.
+    lab.down()
+    if CONFIG.root.is_mount():
+        subprocess.run(["umount", CONFIG.root], check=True)
+    if CONFIG.root.exists():
+        CONFIG.root.rmdir()

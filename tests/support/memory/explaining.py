@@ -1,0 +1,42 @@
+"""Create workers and services for tests of `explain`."""
+
+from core.model import (
+    ContainerSpec,
+    Node,
+    NodeDescription,
+    NodeSpec,
+    NodeState,
+    NodeStatus,
+    Platform,
+    Resources,
+    Service,
+    TaskSpec,
+)
+from tests.support.memory.control_world import ControlWorld
+
+GIB = 1 << 30
+
+
+async def put(world: ControlWorld, name: str, **fields: object) -> Node:
+    """Create a worker with 4 CPUs and 8 GiB. `fields` replace fields of the node, its description and its spec."""
+    description = {
+        "hostname": name,
+        "platform": Platform("x86_64", "linux"),
+        "resources": Resources(4 * 10**9, 8 * GIB),
+    }
+    for part in ("resources", "plugins", "engine_labels", "network_features", "network_problems", "level"):
+        if part in fields:
+            description[part] = fields.pop(part)
+    spec = {part: fields.pop(part) for part in ("labels", "availability") if part in fields}
+    node = Node(
+        id=f"id-{name}",
+        spec=NodeSpec(**spec),
+        description=NodeDescription(**description),
+        **{"status": NodeStatus(NodeState.READY), **fields},
+    )
+    await world.write(lambda tx: tx.create(node))
+    return node
+
+
+async def create(world: ControlWorld, **task: object) -> Service:
+    return await world.create(task=TaskSpec(container=ContainerSpec(image="nginx"), **task))

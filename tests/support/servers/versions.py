@@ -1,0 +1,113 @@
+"""Runs daemons of this version and of released versions in one cluster.
+
+All daemons run on this machine, without a Docker Engine.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from core.errors import PyswarmError
+from pyswarm.client.connection import Client
+from tests.support.waiting import wait_for
+
+PROJECT = Path(__file__).parents[3]
+RELEASED = PROJECT / "tests" / "released"
+"""The folder with an archive of each released version. Git is not used, because a clone may lack old commits."""
+
+
+class Release(NamedTuple):
+    commit: str
+    level: int
+    """The feature level (core.levels)."""
+
+    def __str__(self) -> str:
+        return self.commit
+
+
+RELEASE_0_1 = Release("68067bc", level=1)
+RELEASE_0_2 = Release("5f1944b3", level=4)
+RELEASE_0_3 = Release("b15461ad", level=5)
+RELEASES = (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3)
+
+
+def unpack(release: Release, folder: Path) -> Path:
+    """Unpack a released version, and return the folder to set as PYTHONPATH."""
+    with tarfile.open(RELEASED / f"{release.commit}.tar.xz") as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 of Debian 12 has no filters
+        archive.extractall(folder)
+    return folder
+
+
+class Daemon:
+    """A node's daemon on a loopback address, with the code in the folder `source`.
+
+    To run another version, set `source` before `start`.
+    """
+
+    def __init__(self, name: str, addr: str, folder: Path, source: Path = PROJECT) -> None:
+        self.name = name
+        self.addr = addr
+        self.source = source
+        self._folder = folder
+        self._process: subprocess.Popen[bytes] | None = None
+        self.client = Client(f"unix://{folder / 'socket'}")
+        folder.mkdir()
+
+    @property
+    def log(self) -> str:
+        return (self._folder / "log").read_text()
+
+    def start(self) -> None:
+        script = PROJECT / "tests/support/processes/engineless_daemon.py"
+        command = [sys.executable, "-P", str(script), self.name, "daemon", "--metrics-addr", ""]
+        command += ["--state-dir", str(self._folder / "state"), "--socket", str(self._folder / "socket")]
+        command += ["--engine", "unix:///none"]
+        with (self._folder / "log").open("ab") as log:
+            self._process = subprocess.Popen(
+                command, cwd="/", env={**os.environ, "PYTHONPATH": str(self.source)}, stdout=log, stderr=log
+            )
+        wait_for(f"{self.name} answers", self.client.is_up)
+
+    def stop(self) -> None:
+        """Stop the daemon with SIGTERM. A leader transfers its leadership first."""
+        if self._process is not None:
+            self._process.send_signal(signal.SIGTERM)
+            self._process.wait()
+            self._process = None
+
+    def pyswarm(self, *arguments: str, check: bool = True, stdin: str = "") -> str:
+        """Run a `pyswarm` command with the code in `source`. Return the standard output and the standard error."""
+        done = subprocess.run(
+            [sys.executable, "-P", "-m", "pyswarm", *arguments],
+            cwd="/",
+            env={**os.environ, "PYTHONPATH": str(self.source), "PYSWARM_HOST": self.client.host},
+            input=stdin,
+            capture_output=True,
+            text=True,
+        )
+        assert not check or done.returncode == 0, f"{self.name}: {done.stdout}{done.stderr}"
+        return done.stdout + done.stderr
+
+    def init(self) -> None:
+        self.pyswarm("init", "--advertise-addr", self.addr, "--listen-addr", self.addr)
+
+    def join(self, other: "Daemon", check: bool = True) -> str:
+        token = other.pyswarm("join-token", "-q", "manager")
+        own = ("--advertise-addr", self.addr, "--listen-addr", self.addr)
+        return self.pyswarm("join", *own, "--token", "-", other.addr, stdin=token, check=check)
+
+    def leads(self) -> bool:
+        return bool(self.managers().get(self.name, {}).get("Leader"))
+
+    def managers(self) -> dict[str, Any]:
+        """Return the status of each manager, by name. Return nothing while this node cannot answer."""
+        try:
+            nodes: list[Any] = self.client.get("/nodes")
+        except (PyswarmError, OSError):
+            return {}
+        return {node["Description"]["Hostname"]: node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")}

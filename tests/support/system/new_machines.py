@@ -1,0 +1,120 @@
+"""Debian machines with systemd and SSH, whose apt and pip use local folders, and the fixtures for them."""
+
+import hashlib
+import shutil
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from pyswarm.tools.dev.network import Switch
+from tests.support.lab.cluster import CONFIG
+from tests.support.system.debian_13 import debian_13_apt
+from tests.support.system.debian_machine import DebianMachine
+from tests.support.system.ssh import Laptop, new_key
+
+LOCK = Path(__file__).parents[3] / "requirements.lock"
+_FOR_EVERY_NODE = (
+    "apparmor",
+    "ca-certificates",
+    "haproxy",
+    "iptables",
+    "kmod",
+    "libnftables1",
+    "python3-venv",
+    "restic",
+    "rsync",
+)
+
+
+class Machines:
+    """New machines on one network. The laptop may log in as root and as `vagrant`, who has sudo."""
+
+    def __init__(self, folder: Path, laptop: Laptop) -> None:
+        self.switch = Switch(CONFIG.name, CONFIG.subnet)
+        self.all: dict[str, DebianMachine] = {}
+        self.addresses: dict[str, str] = {}
+        self._folder = folder
+        self._laptop = laptop
+
+    def new(
+        self,
+        name: str,
+        has_engine: bool = True,
+        offers: Sequence[str] = ("docker.io",),
+        debian_13: bool = False,
+        only_sshd: bool = False,
+    ) -> DebianMachine:
+        """Boot a machine. Its apt `offers` these packages, and those that every node needs."""
+        address = self.addresses[name] = str(CONFIG.subnet[11 + len(self.all)])
+        machine = self.all[name] = DebianMachine(self._folder / name, name)
+        machine.install_system(debian_13, only_sshd)
+        (machine.disk / "etc/hostname").write_text(name)
+        for home in ("root", "home/vagrant"):
+            (machine.disk / home / ".ssh").mkdir(exist_ok=True)
+            (machine.disk / home / ".ssh/authorized_keys").write_text(self._laptop.public_key)
+        self._laptop.trust(name, address, new_key(machine.disk / "etc/ssh/ssh_host_ed25519_key"))
+        machine.boot(self.switch.attach(name, address), for_crun=debian_13)
+        if not has_engine:
+            machine.run("apt-get", "purge", "-y", "docker.io", "containerd")
+        apt = debian_13_apt(self._folder / f"{name}-apt") if debian_13 else ["apt-get"]
+        self._provide_packages(machine.disk, apt, offers)
+        self._provide_wheels(machine.disk, "3.13" if debian_13 else _python_of(machine.disk))
+        return machine
+
+    def reboot(self, name: str) -> None:
+        """Shut the machine down, and boot it with a new network namespace."""
+        self.all[name].shut_down()
+        self.all[name].boot(self.switch.attach(name, self.addresses[name]))
+
+    def _provide_packages(self, disk: Path, apt: Sequence[str], offers: Sequence[str]) -> None:
+        """Give the machine's apt a folder with the packages that it may need."""
+        debs = disk / "srv/debs"
+        (debs / "partial").mkdir(parents=True)
+        options = (f"-oDir::State::status={disk}/var/lib/dpkg/status", f"-oDir::Cache::archives={debs}")
+        download = ("-oDir::Cache::pkgcache=", "-oDebug::NoLocking=1", "-qqyd", "--no-install-recommends")
+        packages = (*offers, *_FOR_EVERY_NODE)
+        subprocess.run([*apt, "install", *options, *download, *packages], check=True)
+        (debs / "Packages").write_text("\n".join(map(_index_entry, debs.glob("*.deb"))))
+        shutil.rmtree(disk / "etc/apt/sources.list.d")
+        (disk / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/debs ./\n")
+
+    def _provide_wheels(self, disk: Path, python: str) -> None:
+        """Give the machine's pip a folder with the packages that it may need."""
+        wheels = self._folder / f"wheels-{python}"
+        if not wheels.exists():
+            pip = (sys.executable, "-m", "pip", "download", "-q", "-d", wheels)
+            subprocess.run([*pip, f"--python-version={python}", "--no-deps", "-r", LOCK], check=True)
+            subprocess.run([*pip, "setuptools", "wheel"], check=True)
+        shutil.copytree(wheels, disk / "srv/wheels")
+        (disk / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
+
+
+def _python_of(disk: Path) -> str:
+    return (disk / "usr/bin/python3").readlink().name.removeprefix("python")
+
+
+def _index_entry(package: Path) -> str:
+    fields = subprocess.run(["dpkg-deb", "-f", package], capture_output=True, text=True, check=True).stdout
+    data = package.read_bytes()
+    name = package.rename(package.with_name(package.name.replace("%", "-"))).name
+    return f"{fields}Filename: ./{name}\nSize: {len(data)}\nSHA256: {hashlib.sha256(data).hexdigest()}\n"
+
+
+@pytest.fixture
+def laptop(tmp_path):
+    return Laptop(tmp_path)
+
+
+@pytest.fixture
+def machines(tmp_path, laptop):
+    machines = Machines(tmp_path, laptop)
+    machines.switch.up()
+    yield machines
+    for name, machine in machines.all.items():
+        machine.poweroff()
+        machines.switch.detach(name)
+        shutil.rmtree(machine.disk)
+    machines.switch.down()

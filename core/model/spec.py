@@ -6,7 +6,7 @@ Do not replace it by the default, because the API returns a spec as it was sent.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from core.host_addresses import with_address
 from core.model.container import ContainerSpec
@@ -86,8 +86,16 @@ class LogDriver:
     options: Mapping[str, str] = field(default_factory=dict)
 
 
+class _Labelled:
+    """Has the cache of `core.settings.service.settings_of`. It is no field, so it is not compared, copied or stored."""
+
+    __slots__ = ("parsed_labels",)
+    if TYPE_CHECKING:
+        parsed_labels: Any
+
+
 @dataclass(frozen=True, slots=True)
-class TaskSpec:
+class TaskSpec(_Labelled):
     container: ContainerSpec = field(default_factory=ContainerSpec)
     resources: ResourceRequirements | None = None
     restart: RestartPolicy | None = None
@@ -162,7 +170,7 @@ class ServiceDependency:
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceSpec:
+class ServiceSpec(_Labelled):
     name: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     task: TaskSpec = field(default_factory=TaskSpec)

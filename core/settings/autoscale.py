@@ -1,20 +1,17 @@
 """The labels `pyswarm.autoscale*`, which make a service's number of replicas follow its load."""
 
 import re
-from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.settings.label_families import InvalidLabel, Parsers, read_family
-from core.units import format_size, parse_duration, parse_size
-from core.words import shortened
+from core.settings.label_families import Family, InvalidLabel, duration, invalid, setting
+from core.units import format_size, parse_size
 
 if TYPE_CHECKING:  # commands start faster without the model
-    from core.model import ServiceSpec
     from core.model.autoscale import Load
 
 LABEL = "pyswarm.autoscale"
@@ -68,92 +65,15 @@ class Target(NamedTuple):
     is_percentage: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Autoscale:
-    minimum: int
-    maximum: int
-    targets: Mapping[Metric, Target]
-    """At least one."""
-    down_after: int = 300 * SECOND
-    """How long the load must be low before the service shrinks (ns)."""
-
-    def within_range(self, replicas: int) -> int:
-        return min(max(replicas, self.minimum), self.maximum)
-
-
-def autoscale_of(labels: Mapping[str, str]) -> Autoscale | None:
-    """Return the settings in a service's labels, or None if it has none. Raise InvalidLabel for wrong labels."""
-    values = read_family(labels, LABEL, PARSERS)
-    if not values:
-        return None
-    if LABEL not in values:
-        raise InvalidLabel(next(iter(values)), "it needs a range of replicas", f"{LABEL}=2-10")
-    targets = {metric: values[metric.label] for metric in Metric if metric.label in values}
-    if not targets:
-        raise InvalidLabel(
-            LABEL,
-            "it needs a target",
-            f"{Metric.CPU.label}=0.5, {Metric.MEMORY.label}=400M or {Metric.REQUESTS.label}=100",
-        )
-    minimum, maximum = values[LABEL]
-    settings = Autoscale(minimum, maximum, targets)
-    return replace(settings, down_after=values.get(DOWN_AFTER, settings.down_after))
-
-
-def valid_autoscale(labels: Mapping[str, str]) -> Autoscale | None:
-    """Return the settings, or None if they are absent or wrong. Earlier versions stored any label."""
-    if LABEL in labels:
-        with suppress(InvalidArgument):
-            return autoscale_of(labels)
-    return None
-
-
-def settings_for(spec: "ServiceSpec") -> Autoscale | None:
-    """Return the settings if the autoscaler owns the number of replicas in this spec."""
-    return valid_autoscale(spec.labels) if spec.mode.has_replicas else None
-
-
-def kept_replicas(settings: Autoscale, requested: int | None, current: int | None) -> int:
-    """Return the number of replicas of an autoscaled service after a request. `current` is 0 for a new service.
-
-    The requested number counts only if it stops the service or starts it. As in a spec, None is 1.
-    """
-    if requested == 0:
-        return 0
-    kept = requested if current == 0 else current
-    return settings.within_range(1 if kept is None else kept)
-
-
-def with_kept_replicas(spec: "ServiceSpec", current: "ServiceSpec | None") -> "ServiceSpec":
-    """Return the spec to store when `spec` replaces `current`, which is None for a new service."""
-    if (settings := settings_for(spec)) is None:
-        return spec
-    return replace(spec, replicas=kept_replicas(settings, spec.replicas, current.replicas if current else 0))
-
-
-def describe_load(load: "Load") -> str:
-    """Return a text such as `CPU 112 %, target 70 %` or `memory 512MiB, target 400MiB`."""
-    value, target = (_amount(load, number) for number in (load.value, load.target))
-    return f"{'CPU' if load.metric == Metric.CPU else load.metric} {value}, target {target}"
-
-
-def _amount(load: "Load", number: float) -> str:
-    if load.reservation:
-        return f"{round(100 * number / load.reservation, 0 if number >= load.reservation / 10 else 1):g} %"
-    if load.metric == Metric.MEMORY:
-        return format_size(round(number))
-    return f"{round(number, 3):g}" if load.metric == Metric.CPU else f"{round(number, 2):g}/s"
-
-
-def _range(text: str) -> tuple[int, int]:
+def parse_range(text: str) -> tuple[int, int]:
     match = re.fullmatch(r"([0-9]{1,9}) ?- ?([0-9]{1,9})", text)
     if match is None:
-        raise _invalid("range", text, "give the least and the most replicas, such as 2-10")
+        raise invalid("range", text, "give the least and the most replicas, such as 2-10")
     minimum, maximum = int(match[1]), int(match[2])
     if minimum == 0:
-        raise _invalid("range", text, "a service without tasks has no load to measure, so use a minimum of at least 1")
+        raise invalid("range", text, "a service without tasks has no load to measure, so use a minimum of at least 1")
     if minimum > maximum:
-        raise _invalid("range", text, "give the smaller number first, such as 2-10")
+        raise invalid("range", text, "give the smaller number first, such as 2-10")
     return minimum, maximum
 
 
@@ -168,7 +88,7 @@ def _cpu(text: str) -> Target:
     if target := _percentage(text):
         return target
     advice = f"give a percentage of the reservation, such as 70%, or up to {_MOST_CPUS} CPUs per task, such as 0.5"
-    raise _invalid("target", text, advice)
+    raise invalid("target", text, advice)
 
 
 def _memory(text: str) -> Target:
@@ -177,30 +97,89 @@ def _memory(text: str) -> Target:
             return Target(float(size))
     if target := _percentage(text):
         return target
-    raise _invalid("target", text, "give a percentage of the reservation, such as 80%, or a size, such as 400M")
+    raise invalid("target", text, "give a percentage of the reservation, such as 80%, or a size, such as 400M")
 
 
 def _requests(text: str) -> Target:
     if re.fullmatch(_NUMBER, text) and float(text) >= 0.01:
         return Target(float(text))
-    raise _invalid("target", text, "give the requests per second for each task, such as 100")
+    raise invalid("target", text, "give the requests per second for each task, such as 100")
 
 
 def _down_after(text: str) -> int:
-    with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
-        if _SHORTEST_WAIT <= (duration := parse_duration(text)) <= _LONGEST_WAIT:
-            return duration
-    raise _invalid("duration", text, "give a duration from 30s to 24h, such as 5m")
+    return duration("give a duration from 30s to 24h, such as 5m", text, least=_SHORTEST_WAIT, most=_LONGEST_WAIT)
 
 
-def _invalid(what: str, text: str, advice: str) -> InvalidArgument:
-    return InvalidArgument(f"invalid {what} {shortened(text, 80)!r}: {advice}")
+@dataclass(frozen=True, slots=True)
+class Autoscale:
+    """It has at least one target. Durations are nanoseconds."""
+
+    # fmt: off
+    replicas: tuple[int, int] = setting(LABEL, parse_range, "min-max",
+        "Let the number of replicas follow the load, within a range like 2-10.")
+    cpu: Target | None = setting(Metric.CPU.label, _cpu, "target",
+        "Wanted load of each task: CPUs like 0.5, or a share of the reservation like 70%.")
+    memory: Target | None = setting(Metric.MEMORY.label, _memory, "target",
+        "Wanted memory of each task: a size, or a share of the reservation like 80%.")
+    requests: Target | None = setting(Metric.REQUESTS.label, _requests, "number",
+        "Wanted requests per second of each task, through the service's routes.")
+    down_after: int = setting(DOWN_AFTER, _down_after, "duration",
+        "How long the load must be low before the service shrinks.", default="5m", values="`30s` to `24h`")
+    # fmt: on
+
+    def __post_init__(self) -> None:
+        if not self.targets:
+            example = f"{Metric.CPU.label}=0.5, {Metric.MEMORY.label}=400M or {Metric.REQUESTS.label}=100"
+            raise InvalidLabel(LABEL, "it needs a target", example)
+
+    @property
+    def minimum(self) -> int:
+        return self.replicas[0]
+
+    @property
+    def maximum(self) -> int:
+        return self.replicas[1]
+
+    @property
+    def targets(self) -> dict[Metric, Target]:
+        given = {Metric.CPU: self.cpu, Metric.MEMORY: self.memory, Metric.REQUESTS: self.requests}
+        return {metric: target for metric, target in given.items() if target is not None}
+
+    def within_range(self, replicas: int) -> int:
+        return min(max(replicas, self.minimum), self.maximum)
 
 
-PARSERS: Parsers = {
-    LABEL: _range,
-    Metric.CPU.label: _cpu,
-    Metric.MEMORY.label: _memory,
-    Metric.REQUESTS.label: _requests,
-    DOWN_AFTER: _down_after,
-}
+FAMILY = Family(
+    "autoscale",
+    LABEL,
+    Autoscale,
+    missing=("it needs a range of replicas", f"{LABEL}=2-10"),
+    examples=("--autoscale 2-10 --autoscale-cpu 0.5", "{replicas: 2-10, cpu: 0.5}"),
+    removal="Remove the autoscaling, and keep the number of replicas.",
+)
+valid_autoscale = FAMILY.valid
+
+
+def kept_replicas(settings: Autoscale, requested: int | None, current: int | None) -> int:
+    """Return the number of replicas of an autoscaled service after a request. `current` is 0 for a new service.
+
+    The requested number counts only if it stops the service or starts it. As in a spec, None is 1.
+    """
+    if requested == 0:
+        return 0
+    kept = requested if current == 0 else current
+    return settings.within_range(1 if kept is None else kept)
+
+
+def describe_load(load: "Load") -> str:
+    """Return a text such as `CPU 112 %, target 70 %` or `memory 512MiB, target 400MiB`."""
+    value, target = (_amount(load, number) for number in (load.value, load.target))
+    return f"{'CPU' if load.metric == Metric.CPU else load.metric} {value}, target {target}"
+
+
+def _amount(load: "Load", number: float) -> str:
+    if load.reservation:
+        return f"{round(100 * number / load.reservation, 0 if number >= load.reservation / 10 else 1):g} %"
+    if load.metric == Metric.MEMORY:
+        return format_size(round(number))
+    return f"{round(number, 3):g}" if load.metric == Metric.CPU else f"{round(number, 2):g}/s"

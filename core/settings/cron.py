@@ -1,31 +1,25 @@
 """The labels `pyswarm.cron` and `pyswarm.cron.*`, which run a job on a schedule."""
 
-from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
+from functools import partial
 from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.settings.label_families import InvalidLabel, Parsers, read_family
-from core.units import parse_duration
-from core.words import shortened
+from core.settings.label_families import Family, InvalidLabel, boolean, duration, invalid, setting
 
 if TYPE_CHECKING:
     from core.model import Service
     from core.settings.cron_times import Schedule
 
 CRON = "pyswarm.cron"
-TIMEZONE = f"{CRON}.timezone"
-OVERLAP = f"{CRON}.overlap"
-DEADLINE = f"{CRON}.deadline"
-TIMEOUT = f"{CRON}.timeout"
-PAUSED = f"{CRON}.paused"
+TIMEZONE, OVERLAP, TIMEOUT, PAUSED = f"{CRON}.timezone", f"{CRON}.overlap", f"{CRON}.timeout", f"{CRON}.paused"
 SWARM_CRONJOB = "swarm.cronjob."
 """The prefix of the labels of swarm-cronjob, a tool that starts services itself."""
-DEFAULT_DEADLINE = 3600 * SECOND
+DEFAULT_DEADLINE = "1h"
 MAX_COUNTED = 100
 """Missed times are counted up to this number."""
 OVERDUE = 60 * SECOND
@@ -39,47 +33,59 @@ class Overlap(StrEnum):
     REPLACE = "replace"
 
 
+def _timezone(text: str) -> str:
+    if text != "UTC":  # the default must not import cron_times
+        schedule_of("@daily", text)
+    return text
+
+
+def _overlap(text: str) -> Overlap:
+    with suppress(ValueError):
+        return Overlap(text.lower())
+    raise invalid("value", text, "use skip or replace; runs never overlap")
+
+
+_duration = partial(duration, "give at least 1s, in s, m or h, such as 90m or 48h")
+
+
 @dataclass(frozen=True, slots=True)
 class Cron:
-    expression: str
-    timezone: str
-    schedule: "Schedule"
-    overlap: Overlap
-    deadline: int
-    """How late (ns) a run may start."""
-    timeout: int | None
-    """How long (ns) a run may take."""
-    is_paused: bool
+    """Durations are nanoseconds."""
+
+    # fmt: off
+    expression: str = setting(CRON, lambda text: " ".join(text.split()), "schedule",
+        'Run the job on a schedule, like "30 2 * * *" or @daily.', key="schedule")
+    timezone: str = setting(TIMEZONE, _timezone, "zone",
+        "Time zone of the schedule, like Europe/Berlin.", default="UTC")
+    overlap: Overlap = setting(OVERLAP, _overlap, "skip|replace",
+        "What a scheduled time does while a run has not ended.", default="skip")
+    deadline: int = setting(f"{CRON}.deadline", _duration, "duration",
+        "How late a run may start.", default=DEFAULT_DEADLINE, values="a duration of at least `1s`")
+    timeout: int | None = setting(TIMEOUT, _duration, "duration",
+        "Stop a run as failed after this time (default none).", values="a duration of at least `1s`")
+    is_paused: bool = setting(PAUSED, boolean, "", "Start no scheduled runs.", default="false", key="paused")
+    # fmt: on
+
+    def __post_init__(self) -> None:
+        try:
+            schedule_of(self.expression, self.timezone)
+        except InvalidArgument as error:
+            raise InvalidLabel(CRON, error.message) from None
+
+    @property
+    def schedule(self) -> "Schedule":
+        return schedule_of(self.expression, self.timezone)
 
 
-def cron_of(labels: Mapping[str, str]) -> Cron | None:
-    """Return the settings in a service's labels, or None if it has none. Raise InvalidLabel."""
-    values = read_family(labels, CRON, _PARSERS)
-    if not values:
-        return None
-    if CRON not in values:
-        raise InvalidLabel(next(iter(values)), "it needs a schedule", f"{CRON}='30 2 * * *'")
-    timezone = values.get(TIMEZONE, "UTC")
-    try:
-        schedule = schedule_of(values[CRON], timezone)
-    except InvalidArgument as error:
-        raise InvalidLabel(CRON, error.message) from None
-    return Cron(
-        expression=values[CRON],
-        timezone=timezone,
-        schedule=schedule,
-        overlap=values.get(OVERLAP, Overlap.SKIP),
-        deadline=values.get(DEADLINE, DEFAULT_DEADLINE),
-        timeout=values.get(TIMEOUT),
-        is_paused=values.get(PAUSED, False),
-    )
-
-
-def valid_cron(labels: Mapping[str, str]) -> Cron | None:
-    """Return the settings, or None if they are absent or wrong. Earlier versions stored any label."""
-    with suppress(InvalidArgument):
-        return cron_of(labels)
-    return None
+FAMILY = Family(
+    "cron",
+    CRON,
+    Cron,
+    missing=("it needs a schedule", f"{CRON}='30 2 * * *'"),
+    examples=('--cron "30 2 * * *"', '{schedule: "30 2 * * *", timezone: Europe/Berlin}'),
+    removal="Remove the schedule. The job then runs once, now.",
+)
+valid_cron = FAMILY.valid
 
 
 def is_overdue(service: "Service", now: int) -> bool:
@@ -89,10 +95,8 @@ def is_overdue(service: "Service", now: int) -> bool:
 
 def schedule_of(expression: str, timezone: str) -> "Schedule":
     """Return the schedule of a cron expression in a time zone. Raise InvalidArgument."""
-    from core.settings.cron_times import (
-        parse_schedule,
-        parse_zone,  # most commands need neither cronsim nor zoneinfo
-    )
+    # Most commands need neither cronsim nor zoneinfo.
+    from core.settings.cron_times import parse_schedule, parse_zone
 
     return parse_schedule(expression, parse_zone(timezone))
 
@@ -101,39 +105,3 @@ def time_in_zone(time: int, timezone: str) -> str:
     """Return a time (ns) like `2027-01-15 02:30:00 CET`. Raise InvalidArgument for an unknown zone."""
     zone = UTC if timezone == "UTC" else schedule_of("@daily", timezone).zone
     return f"{datetime.fromtimestamp(time // SECOND, zone):%Y-%m-%d %H:%M:%S %Z}"
-
-
-def _timezone(text: str) -> str:
-    schedule_of("@daily", text)
-    return text
-
-
-def _overlap(text: str) -> Overlap:
-    with suppress(ValueError):
-        return Overlap(text.lower())
-    raise InvalidArgument(f"invalid value {shortened(text, 80)!r}: use skip or replace; runs never overlap")
-
-
-def _duration(text: str) -> int:
-    with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
-        if (duration := parse_duration(text)) >= SECOND:
-            return duration
-    raise InvalidArgument(
-        f"invalid duration {shortened(text, 80)!r}: give at least 1s, in s, m or h, such as 90m or 48h"
-    )
-
-
-def _boolean(text: str) -> bool:
-    if text.lower() not in ("true", "false"):
-        raise InvalidArgument(f"invalid value {shortened(text, 80)!r}: use true or false")
-    return text.lower() == "true"
-
-
-_PARSERS: Parsers = {
-    CRON: lambda text: " ".join(text.split()),
-    TIMEZONE: _timezone,
-    OVERLAP: _overlap,
-    DEADLINE: _duration,
-    TIMEOUT: _duration,
-    PAUSED: _boolean,
-}

@@ -1,16 +1,14 @@
 """The labels `pyswarm.ready*`, and the rules by which a task without a health check is ready for clients."""
 
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import Readiness, ReadyState, Task
-from core.settings.label_families import read_family
+from core.settings.label_families import Family, quoted, setting
 from core.units import parse_duration
-from core.words import shortened
 
 LABEL = "pyswarm.ready"
 START_PERIOD = "pyswarm.ready.start-period"
@@ -19,26 +17,40 @@ MAX_OPEN_PORTS = 20
 """The most ports in `Readiness.open_ports`."""
 
 
+def _ports(text: str) -> frozenset[int] | None:
+    if text.lower() in (OFF, "false"):  # YAML 1.1 reads `off` as false
+        return None
+    words = [word.strip() for word in text.split(",")] if text else []
+    if not all(word.isascii() and word.isdecimal() and len(word) <= 5 and 0 < int(word) < 65536 for word in words):
+        raise InvalidArgument(f"{quoted(text)} is not a list of TCP ports: write it like 8000,8443, or {OFF}")
+    return frozenset(map(int, words))
+
+
+def _period(text: str) -> int:
+    if (period := parse_duration(text)) and period < SECOND:
+        raise InvalidArgument("use at least 1s, or 0s for none")
+    return period
+
+
 @dataclass(frozen=True, slots=True)
 class Settings:
-    ports: frozenset[int] | None = None
-    """TCP ports. None if readiness is not checked."""
-    start_period: int = 0
-    """The shortest start period (ns) of a health check whose spec has none."""
+    """`ports` is None if readiness is not checked. Durations are nanoseconds."""
+
+    # fmt: off
+    ports: frozenset[int] | None = setting(LABEL, _ports, "ports",
+        "Without a health check, a task runs only once it is ready on these TCP ports, like 8000,8443.",
+        default=OFF, values="TCP ports, an empty text, or `off`")
+    start_period: int = setting(START_PERIOD, _period, "duration",
+        "Shortest start period of a health check, unless the service states one.", default="0s")
+    # fmt: on
 
 
-def settings_of(labels: Mapping[str, str]) -> Settings:
-    """Return the settings in a service's labels. Raise InvalidLabel for wrong labels."""
-    values = read_family(labels, LABEL, {LABEL: _ports, START_PERIOD: _period})
-    return Settings(values.get(LABEL), values.get(START_PERIOD, 0))
+FAMILY = Family("ready", LABEL, Settings)
 
 
 def valid_settings(labels: Mapping[str, str]) -> Settings:
-    """Return the settings, or the defaults if the labels are wrong. Earlier versions stored any label."""
-    if LABEL in labels or START_PERIOD in labels:
-        with suppress(InvalidArgument):
-            return settings_of(labels)
-    return Settings()
+    """Return the settings, or the defaults if the labels are wrong."""
+    return FAMILY.valid(labels) or Settings()
 
 
 def ingress_address(task: Task) -> str:
@@ -89,18 +101,3 @@ def reason(readiness: Readiness) -> str:
         case ReadyState.SERVER_ERROR:
             return f"it responds with status {readiness.http_status} on port {port}"
     return f"it does not listen on port {port}" + (f", only on {others}" if others else "")
-
-
-def _ports(text: str) -> frozenset[int] | None:
-    if text.lower() in (OFF, "false"):  # YAML 1.1 reads `off` as false
-        return None
-    words = [word.strip() for word in text.split(",")] if text else []
-    if not all(word.isascii() and word.isdecimal() and len(word) <= 5 and 0 < int(word) < 65536 for word in words):
-        raise InvalidArgument(f"{shortened(text, 80)!r} is not a list of TCP ports: write it like 8000,8443, or {OFF}")
-    return frozenset(map(int, words))
-
-
-def _period(text: str) -> int:
-    if (period := parse_duration(text)) and period < SECOND:
-        raise InvalidArgument("use at least 1s, or 0s for none")
-    return period

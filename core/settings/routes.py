@@ -5,7 +5,7 @@ They are labels, so that Docker's clients can set them too.
 
 import ipaddress
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import count
@@ -14,6 +14,7 @@ from typing import Any
 from core.errors import InvalidArgument
 from core.model import Task, TaskSpec
 from core.model.routes import Route
+from core.settings.label_families import Setting, boolean, invalid, label_text, quoted
 from core.words import shortened
 
 PREFIX = "pyswarm.route."
@@ -50,7 +51,6 @@ _NAME = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _HOST_LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _PATH = re.compile(r"(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~@:+=-]+)*/?")
 _SECRETS = re.compile(r"secret:[A-Za-z0-9][A-Za-z0-9_.-]{0,252}(?:\+[A-Za-z0-9][A-Za-z0-9_.-]{0,252})?")
-_LONGEST_QUOTE = 80
 
 Fields = Mapping[str, str]
 """The keys and values of one route, as users write them. Commas separate the items of a list."""
@@ -74,14 +74,12 @@ def routes_of(labels: Mapping[str, str], unchecked: Collection[str] = ()) -> tup
         try:
             routes += [] if name in unchecked else [_named_route(name, tuple(fields.items()))]
         except InvalidArgument as error:
-            raise InvalidArgument(f"labels {PREFIX}{shortened(name, _LONGEST_QUOTE)}.*: {error.message}") from None
+            raise InvalidArgument(f"labels {PREFIX}{shortened(name, 80)}.*: {error.message}") from None
     return tuple(routes)
 
 
 def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
     """Return the well-formed routes in the labels of a stored service. Earlier versions have stored any label."""
-    if not route_fields(labels):  # most services have none, and each write asks many times
-        return ()
     return tuple(route for _, _, route in _valid(labels))
 
 
@@ -145,18 +143,9 @@ def settings_of(route: Route) -> str:
 
 def fields_of(route: Route) -> dict[str, str]:
     """Return the fields from which `parse_route` makes `route`, without default values."""
-    fields = {
-        "host": route.host,
-        "path": route.path if route.path != "/" else "",
-        "port": str(route.port),
-        "tls": route.tls if route.tls != AUTO else "",
-        "protocol": route.protocol if route.protocol != HTTP else "",
-        "sticky": "true" if route.sticky else "",
-        "redirect": ",".join(route.redirects),
-        "allow": ",".join(route.allow),
-        "idempotent": "true" if route.idempotent else "",
-    }
-    return {key: value for key, value in fields.items() if value}
+    values = {key: getattr(route, "redirects" if key == "redirect" else key) for key in SETTINGS}
+    fields = {key: ",".join(value) if key in LIST_KEYS else label_text(value) for key, value in values.items()}
+    return {key: text for key, text in fields.items() if text and text != SETTINGS[key].default}
 
 
 def with_default_port(fields: Fields, target_ports: Collection[int]) -> Fields:
@@ -193,21 +182,18 @@ def parse_route(fields: Fields) -> Route:
 
 def parse_field(key: str, text: str) -> Any:
     """Return the value of one field of a route. Raises InvalidArgument."""
-    if key not in _PARSERS:
-        raise InvalidArgument(f"unknown key {_quoted(key)}: a route has the keys {', '.join(KEYS)}")
-    return _PARSERS[key](text)
+    if key not in SETTINGS:
+        raise InvalidArgument(f"unknown key {quoted(key)}: a route has the keys {', '.join(SETTINGS)}")
+    return SETTINGS[key].parse(text)
 
 
 def parse_host(text: str) -> str:
     """Return a host name in lower case and ASCII, without a final dot. Raises InvalidArgument."""
-
-    def invalid(advice: str) -> InvalidArgument:
-        return InvalidArgument(f"invalid host name {_quoted(text)}: {advice}")
-
+    wrong = partial(invalid, "host name", text)
     if len(text) > MAX_HOST + 1:
-        raise invalid(f"use at most {MAX_HOST} characters")
+        raise wrong(f"use at most {MAX_HOST} characters")
     if "/" in text or ":" in text:
-        raise invalid("write only the name, such as shop.example.com, without scheme, port or path")
+        raise wrong("write only the name, such as shop.example.com, without scheme, port or path")
     name = text.removeprefix("*.")
     if not name.isascii():
         import idna  # its tables load slowly
@@ -215,17 +201,17 @@ def parse_host(text: str) -> str:
         try:
             name = idna.encode(name, uts46=True).decode()
         except ValueError:
-            raise invalid("it is not an internationalized domain name") from None
+            raise wrong("it is not an internationalized domain name") from None
     parts = name.lower().removesuffix(".").split(".")
     if not all(map(_HOST_LABEL.fullmatch, parts)):
-        raise invalid("use parts of 1 to 63 letters, digits and inner hyphens, with dots. Only the first may be *")
+        raise wrong("use parts of 1 to 63 letters, digits and inner hyphens, with dots. Only the first may be *")
     if parts[-1].isdigit():
-        raise invalid("use a name, not an IP address")
+        raise wrong("use a name, not an IP address")
     if is_wildcard(text) and len(parts) < 2:
-        raise invalid("a wildcard needs a domain of its own, as in *.example.com")
+        raise wrong("a wildcard needs a domain of its own, as in *.example.com")
     host = "*." * is_wildcard(text) + ".".join(parts)
     if len(host) > MAX_HOST:
-        raise invalid(f"use at most {MAX_HOST} characters")
+        raise wrong(f"use at most {MAX_HOST} characters")
     return host
 
 
@@ -266,11 +252,9 @@ def _named_route(name: str, fields: tuple[tuple[str, str], ...]) -> Route:
 
 def _path(text: str) -> str:
     if len(text) > MAX_PATH:
-        raise InvalidArgument(f"invalid path {_quoted(text)}: use at most {MAX_PATH} characters")
+        raise invalid("path", text, f"use at most {MAX_PATH} characters")
     if not text or not _PATH.fullmatch(text):
-        raise InvalidArgument(
-            f"invalid path {_quoted(text)}: use a prefix such as /api/v1, with letters, digits and the signs ._~@:+=-"
-        )
+        raise invalid("path", text, "use a prefix such as /api/v1, with letters, digits and the signs ._~@:+=-")
     path = text.removesuffix("/")
     if f"{path}/".startswith(f"{CHALLENGE_PATH}/"):
         raise InvalidArgument(f"the router itself answers requests for {CHALLENGE_PATH}: use another path")
@@ -279,28 +263,20 @@ def _path(text: str) -> str:
 
 def _port(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 65536):
-        raise InvalidArgument(f"invalid port {_quoted(text)}: use a number from 1 to 65535")
+        raise invalid("port", text, "use a number from 1 to 65535")
     return int(text)
 
 
 def _tls(text: str) -> str:
     if text not in (AUTO, INTERNAL, OFF) and not _SECRETS.fullmatch(text):
-        raise InvalidArgument(f"invalid tls {_quoted(text)}: use {AUTO}, {INTERNAL}, {OFF} or {SECRET}NAME")
+        raise invalid("tls", text, f"use {AUTO}, {INTERNAL}, {OFF} or {SECRET}NAME")
     return text
 
 
 def _protocol(text: str) -> str:
     if text not in (HTTP, HTTPS, H2C, "grpc"):
-        raise InvalidArgument(
-            f"invalid protocol {_quoted(text)}: use {HTTP} (also for WebSocket), {HTTPS}, {H2C} or grpc"
-        )
+        raise invalid("protocol", text, f"use {HTTP} (also for WebSocket), {HTTPS}, {H2C} or grpc")
     return H2C if text == "grpc" else text
-
-
-def _flag(key: str, text: str) -> bool:
-    if text.lower() not in ("true", "false"):
-        raise InvalidArgument(f"invalid {key} {_quoted(text)}: use true or false")
-    return text.lower() == "true"
 
 
 def _redirects(text: str) -> tuple[str, ...]:
@@ -318,9 +294,7 @@ def _networks(text: str) -> tuple[str, ...]:
         except ValueError:
             network = None
         if network is None:
-            raise InvalidArgument(
-                f"invalid allow {_quoted(item)}: use an address, or a network without host bits, such as 10.1.0.0/16"
-            )
+            raise invalid("allow", item, "use an address, or a network without host bits, such as 10.1.0.0/16")
         networks.append(str(network))
     return tuple(dict.fromkeys(networks))
 
@@ -331,21 +305,25 @@ def _items(key: str, text: str, most: int) -> list[str]:
     return [item.strip() for item in text.split(",")]
 
 
-def _quoted(text: str) -> str:
-    return repr(shortened(text, _LONGEST_QUOTE))
-
-
-_PARSERS: Mapping[str, Callable[[str], object]] = {
-    "host": parse_host,
-    "path": _path,
-    "port": _port,
-    "tls": _tls,
-    "protocol": _protocol,
-    "sticky": partial(_flag, "sticky"),
-    "redirect": _redirects,
-    "allow": _networks,
-    "idempotent": partial(_flag, "idempotent"),
-}
-KEYS = tuple(_PARSERS)
-LIST_KEYS = ("redirect", "allow")
-FLAG_KEYS = ("sticky", "idempotent")
+_TABLE = (
+    Setting("host", parse_host, "host", "the host name, or a wildcard such as `*.example.com`"),
+    Setting("path", _path, "path", "a prefix of whole segments, such as `/api`", default="/"),
+    Setting("port", _port, "port", "the port in the containers; by default the only target of `ports`"),
+    Setting("tls", _tls, "tls", "`auto`, `internal`, `off`, or `secret:NAME` with a name from the section `secrets`",
+        default=AUTO),
+    Setting("protocol", _protocol, "protocol",
+        "`http` (also for WebSocket), `https`, or `h2c` or `grpc` for HTTP/2 without TLS", default=HTTP),
+    Setting("sticky", partial(boolean, what="sticky"), "", "with `true`, a cookie keeps each client on one task",
+        default="false"),
+    Setting("redirect", _redirects, "hosts", "other host names that redirect to `host`; `www` stands for `www.HOST`",
+        is_list=True),
+    Setting("allow", _networks, "networks", "the addresses and networks of the accepted clients; by default all",
+        is_list=True),
+    Setting("idempotent", partial(boolean, what="idempotent"), "",
+        "with `true`, clients may repeat any request after a failure, and all requests reuse connections",
+        default="false"),
+)  # fmt: skip
+SETTINGS = {row.label: row for row in _TABLE}
+"""By their keys, which are the ends of their labels."""
+LIST_KEYS = tuple(row.label for row in _TABLE if row.is_list)
+FLAG_KEYS = tuple(row.label for row in _TABLE if not row.form)

@@ -5,15 +5,15 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from difflib import get_close_matches
 from enum import StrEnum
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import islice, pairwise
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import Mount, TaskSpec
+from core.settings.label_families import Family, setting
 from core.units import parse_duration
 
 if TYPE_CHECKING:
@@ -32,7 +32,6 @@ BACKUP = PREFIX + "backup"
 BACKUP_MODE = PREFIX + "backup-mode"
 BACKUP_BEFORE = PREFIX + "backup-before"
 STANDBY = PREFIX + "standby"
-_LABELS = (PLACEMENT, SHARING, GROUP, BACKUP, BACKUP_MODE, BACKUP_BEFORE, STANDBY)
 MOVE_ON_DRAIN = "pyswarm.move-volumes"
 """If a drained node has this label with the value `true`, all its volumes move to other nodes."""
 
@@ -114,18 +113,6 @@ class StandbyPlan:
     """A hostname or id; if empty, the cluster chooses a node."""
 
 
-@dataclass(frozen=True, slots=True)
-class Settings:
-    placement: Policy | None = None
-    """None for the cluster's default."""
-    sharing: Sharing = Sharing.ONE
-    backup: BackupPlan | None = None
-    backup_mode: BackupMode = BackupMode.PAUSE
-    backup_before: str = ""
-    """A shell command that runs in a task's container before each backup."""
-    standby: StandbyPlan | None = None
-
-
 def is_name(text: str) -> bool:
     return len(text) <= MAX_NAME and NAME.fullmatch(text) is not None
 
@@ -147,30 +134,6 @@ def without_volume_settings(spec: TaskSpec) -> TaskSpec:
     return replace(spec, container=replace(spec.container, mounts=tuple(map(plain, spec.container.mounts))))
 
 
-def check_labels(labels: Mapping[str, str]) -> None:
-    """Raise InvalidArgument for an unknown setting or an invalid value."""
-    for key, value in labels.items():
-        if not key.lower().startswith(PREFIX):
-            continue
-        if key not in _LABELS:
-            (similar,) = get_close_matches(key.lower(), _LABELS, n=1, cutoff=0)
-            raise InvalidArgument(f"unknown volume label {key}: did you mean {similar}?")
-        try:
-            _read({key: value})
-        except InvalidArgument as error:
-            raise InvalidArgument(f"invalid volume label {key}={value!r}: {error.message}") from None
-
-
-def settings_of(labels: Mapping[str, str]) -> Settings:
-    """Return the settings. Invalid labels are skipped, because earlier versions stored labels without a check."""
-    return _valid_settings(tuple(own_labels(labels).items()))
-
-
-@lru_cache(maxsize=1024)
-def _valid_settings(labels: tuple[tuple[str, str], ...]) -> Settings:
-    return _read({key: value for key, value in labels if _is_valid(key, value)})
-
-
 def parse_policy(text: str) -> Policy:
     """Raises InvalidArgument."""
     return _choice(Policy, text)
@@ -185,25 +148,6 @@ def options_digest(driver: str, options: Mapping[str, str]) -> str:
     if driver == "local" and not options:
         return ""
     return hashlib.sha256(json.dumps([driver, sorted(options.items())]).encode()).hexdigest()[:8]
-
-
-def _is_valid(key: str, value: str) -> bool:
-    try:
-        _read({key: value})
-    except InvalidArgument:
-        return False
-    return True
-
-
-def _read(labels: Mapping[str, str]) -> Settings:
-    return Settings(
-        placement=parse_policy(labels[PLACEMENT]) if PLACEMENT in labels else None,
-        sharing=_choice(Sharing, labels.get(SHARING, Sharing.ONE)),
-        backup=_backup(labels.get(BACKUP, _OFF)),
-        backup_mode=_choice(BackupMode, labels.get(BACKUP_MODE, BackupMode.PAUSE)),
-        backup_before=labels.get(BACKUP_BEFORE, ""),
-        standby=_standby(labels.get(STANDBY, _OFF)),
-    )
 
 
 def _choice(kind: type[E], text: str) -> E:
@@ -276,3 +220,56 @@ def _retention(text: str) -> dict[str, int]:
             "m is monthly, y yearly, and a plain number counts the newest snapshots"
         )
     return keep
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """`placement` is None for the cluster's default. A setting without a form has no flag."""
+
+    # fmt: off
+    placement: Policy | None = setting(PLACEMENT, parse_policy, "|".join(Policy),
+        "What a task does if the volume's node cannot run it. pin: wait. move: wait, but a drain moves the volume. "
+        "prefer: start elsewhere with an empty volume, and warn. any: start anywhere, as in Swarm.")
+    sharing: Sharing = setting(SHARING, partial(_choice, Sharing), "|".join(Sharing),
+        "With all, a start-first update runs two tasks on the volume.", default="one")
+    group: str = setting(GROUP, str, "",
+        "A new volume gets the home of the others in its group, if its task can run there.", default="", values="text")
+    backup: BackupPlan | None = setting(BACKUP, _backup, "plan",
+        "A backup target with an interval or a cron schedule, and the snapshots to keep, like "
+        "'offsite every=1h keep=24h,7d,4w' or 'offsite cron=30 2 * * * timezone=Europe/Berlin', or off.", default=_OFF,
+        values="`TARGET [every=INTERVAL] [keep=COUNTS]`, `TARGET cron=SCHEDULE [timezone=ZONE] [keep=COUNTS]`, `off`")
+    backup_mode: BackupMode = setting(BACKUP_MODE, partial(_choice, BackupMode), "|".join(BackupMode),
+        "Whether the containers are paused, stopped or left running while the data is copied.", default="pause")
+    backup_before: str = setting(BACKUP_BEFORE, str, "command",
+        "A shell command to run in the container before each backup.", default="")
+    standby: StandbyPlan | None = setting(STANDBY, _standby, "plan",
+        "Keep a copy on a second node, and renew it at an interval, like 5m or '5m node=w2', or off.", default=_OFF,
+        values="`INTERVAL [node=NODE]`, `off`")
+    # fmt: on
+
+
+class _VolumeFamily(Family[Settings]):
+    def parse(self, label: str, text: str) -> Any:
+        if label not in self._names:
+            from difflib import get_close_matches  # only this error needs it
+
+            (similar,) = get_close_matches(label.lower(), self._names, n=1, cutoff=0)
+            raise InvalidArgument(f"unknown volume label {label}: did you mean {similar}?")
+        try:
+            return self._fields[self._names[label]].parse(text)
+        except InvalidArgument as error:
+            raise InvalidArgument(f"invalid volume label {label}={text!r}: {error.message}") from None
+
+
+FAMILY: Family[Settings] = _VolumeFamily("volume", PREFIX, Settings)
+check_labels = FAMILY.read
+
+
+def settings_of(labels: Mapping[str, str]) -> Settings:
+    """Return the settings. Invalid labels are skipped, because earlier versions stored labels without a check."""
+    return _valid_settings(tuple(own_labels(labels).items()))
+
+
+@lru_cache(maxsize=1024)
+def _valid_settings(labels: tuple[tuple[str, str], ...]) -> Settings:
+    return FAMILY.read({label: text for label, text in labels if FAMILY.valid({label: text})}) or Settings()

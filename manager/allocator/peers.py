@@ -3,7 +3,7 @@
 from itertools import islice
 
 from core.model import Peers, ReadyState, Task
-from core.settings.ready import valid_settings
+from core.settings.service import settings_of
 from manager.queries.tasks import is_running
 from manager.state.store import View, slot_of
 
@@ -17,7 +17,7 @@ def peers_of(view: View, task: Task) -> Peers | None:
     Only running tasks show that a port is used. Otherwise, services that need each other's DNS names before they listen
     could not start again after an outage.
     """
-    ports = valid_settings(task.spec.service_labels).ports
+    ports = settings_of(task.spec).ready.ports
     if ports is None:
         return None
     own_slot = view.tasks_of_slot(task.service_id, slot_of(task))

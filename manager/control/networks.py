@@ -7,7 +7,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec, tunnels
 from core.model.network import is_encrypted
-from core.settings.routes import valid_routes
+from core.settings.service import settings_of
 from manager.control import objects
 from manager.networks.overlaps import overlapping
 from manager.orchestrator.update_status import is_under_way
@@ -69,7 +69,7 @@ def is_used(view: View, network: Network) -> bool:
 def uses(spec: ServiceSpec, network: Network) -> bool:
     """Return whether the tasks of a service with this spec are connected to the network."""
     if network.spec.ingress:
-        return _publishes_on_all_nodes(spec) or bool(valid_routes(spec.labels))
+        return _publishes_on_all_nodes(spec) or bool(settings_of(spec).routes)
     return any(reference.network_id == network.id for reference in spec.task.networks)
 
 

@@ -19,8 +19,8 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
-from core.settings.autoscale import with_kept_replicas
 from core.settings.routes import is_router
+from core.settings.service import with_kept_replicas
 from manager.control.engine_checks import check_engine_needs
 from manager.control.networks import with_network_ids
 from manager.control.references import check_references

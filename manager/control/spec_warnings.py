@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from core.host_addresses import SINCE, is_loopback, is_wildcard
 from core.model import Protocol, PublishMode, ServiceSpec
-from core.settings.routes import valid_routes
+from core.settings.service import settings_of
 from manager.state.store import View
 
 _PAGE = 4096
@@ -37,7 +37,7 @@ def address_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:
 
 def bypass_warnings(spec: ServiceSpec) -> Iterator[str]:
     """Yield a warning for each port that is published to other hosts, although its route has `allow`."""
-    limited = {route.port: route for route in valid_routes(spec.labels) if route.allow}
+    limited = {route.port: route for route in settings_of(spec).routes if route.allow}
     ports = (port for port in (spec.endpoint.ports if spec.endpoint else ()) if port.protocol is Protocol.TCP)
     for target in sorted(limited.keys() & {port.target_port for port in ports if not is_loopback(port.host_ip)}):
         yield (

@@ -6,7 +6,8 @@ from dataclasses import replace
 from core.model import Network, Node, NodeDescription, NodeState, Service, Task
 from core.model.network import is_encrypted
 from core.model.status import NodeReport, ReportCode
-from core.settings.routes import is_router, valid_routes
+from core.settings.routes import is_router
+from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.remedies import network_errors, unserved_ports
 from manager.networks.encryption_problems import failed_handshakes, with_encryption_problems
@@ -101,7 +102,7 @@ def _reported(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fi
     """Yield the reports of the nodes with the service's tasks, as far as they can concern the service."""
     nodes, name = filter(None, map(view.node, {task.node_id for task in live})), service.spec.name
     own = list(filter(None, (view.network(item.network_id) for item in service.spec.task.networks)))
-    is_published = bool(ingress_bindings(service) or valid_routes(service.spec.labels))
+    is_published = bool(ingress_bindings(service) or settings_of(service.spec).routes)
     found: dict[Code, dict[str, list[str]]] = {code: {} for code in _PREDICATES}
     for node in with_overlaps(nodes, own):
         for report in _reports_of(node) if node.status.state is not NodeState.DOWN else ():

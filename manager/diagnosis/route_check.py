@@ -9,7 +9,8 @@ from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.routes import Route
 from core.model.routing import RouteServer
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
-from core.settings.routes import HTTPS, OFF, OPTIONS_SINCE, ROUTER_NAME, SINCE, routes_of, tls_of, valid_routes
+from core.settings.routes import HTTPS, OFF, OPTIONS_SINCE, ROUTER_NAME, SINCE, routes_of, tls_of
+from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
 from manager.diagnosis.service import of_service
@@ -76,7 +77,7 @@ class RouteCheck:
 
     def of_routes(self, service: Service) -> Iterator[tuple[Route, list[Finding]]]:
         """Yield each route with at least one finding, the most severe first. See also `answers`."""
-        view, routes = self._view, valid_routes(service.spec.labels)
+        view, routes = self._view, settings_of(service.spec).routes
         if not routes:
             return
         tasks = sorted(view.tasks_of_service(service.id), key=lambda task: (is_dirty(view, task, service), task.slot))

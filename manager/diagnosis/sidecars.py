@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.model import Service, Task, TaskState
-from core.settings.sidecars import NETWORK, valid_sidecar
+from core.settings.service import settings_of
+from core.settings.sidecars import NETWORK
 from core.words import pluralize
 from manager.diagnosis.failures import failures
 from manager.diagnosis.placement import is_waiting, unplaced
@@ -24,7 +25,7 @@ def in_run_of_main(view: View, service: Service) -> Service:
 
 def of_sidecar(view: View, service: Service, now: int) -> Iterator[Finding]:
     """Yield what the main service means for a sidecar's tasks."""
-    name, sidecar, main = service.spec.name, valid_sidecar(service.spec.labels), main_of(view, service)
+    name, sidecar, main = service.spec.name, settings_of(service.spec).sidecar, main_of(view, service)
     if sidecar is None:
         return
     if main is None:

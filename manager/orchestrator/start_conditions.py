@@ -11,7 +11,7 @@ from core.model import (
     Task,
     TaskState,
 )
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of
 from manager.queries.sidecars import may_serve
 from manager.queries.tasks import (
     ended_by_itself,
@@ -41,7 +41,7 @@ def wait_reason(view: View, spec: ServiceSpec) -> str:
     obstacle. An optional dependency with an obstacle is ignored.
     """
     waits, blocked = [], []
-    sidecar = valid_sidecar(spec.labels)
+    sidecar = settings_of(spec).sidecar
     for dependency in spec.depends_on:
         if sidecar is not None and dependency.service.lower() == sidecar.main.lower():
             continue  # each task waits for its own main task

@@ -16,8 +16,7 @@ from core.model import (
     UpdateStatus,
 )
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
-from core.settings.autoscale import with_kept_replicas
-from core.settings.canary import valid_canary
+from core.settings.service import settings_of, with_kept_replicas
 from manager.queries.bindings import exclusive_volumes
 from manager.queries.route_owners import route_conflict
 from manager.queries.sidecars import changes_group, is_sidecar, members_of, sidecars_of
@@ -70,7 +69,7 @@ def config_of(view: View, service: Service) -> UpdateConfig:
     with canary settings, which has neither, is always start-first.
     """
     config = (service.spec.rollback if state_of(service) in _ROLLBACK else service.spec.update) or UpdateConfig()
-    if state_of(service) not in _ROLLBACK and valid_canary(service.spec.labels) is not None:
+    if state_of(service) not in _ROLLBACK and settings_of(service.spec).canary is not None:
         config = replace(config, order=UpdateOrder.START_FIRST)
     if config.order is UpdateOrder.START_FIRST and (
         any(exclusive_volumes(view, member) for member in members_of(view, service))

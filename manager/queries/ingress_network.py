@@ -5,7 +5,8 @@ from hashlib import sha256
 from core.ids import ID_LENGTH, base36
 from core.model import Binding, Network, NetworkSpec, PublishMode, Service, Task, TaskSpec
 from core.settings.routes import SINCE as ROUTES_SINCE
-from core.settings.routes import is_router, valid_routes
+from core.settings.routes import is_router
+from core.settings.service import settings_of
 from manager.queries.encryption import with_default_encryption
 from manager.state.store import Transaction, View
 
@@ -25,7 +26,7 @@ def create_ingress_network(tx: Transaction, network_id: str) -> None:
 
 def needs_route_address(spec: TaskSpec) -> bool:
     """Return whether the tasks of this spec are routers or have routes. They cannot work without an address."""
-    return is_router(spec) or bool(valid_routes(spec.service_labels))
+    return is_router(spec) or bool(settings_of(spec).routes)
 
 
 def route_address(view: View, task: Task) -> str:

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from core.codec import dump, load
 from core.model import Release, ReleasedService, ReleaseSpecs, Service, ServiceSpec
-from core.settings.autoscale import with_kept_replicas
 from core.settings.defaults import without_defaults
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
+from core.settings.service import with_kept_replicas
 from manager.state.store import View
 
 

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator
 from core.model import Service, ServiceSpec
 from core.model.routes import Route
 from core.settings.labels import STACK
-from core.settings.routes import is_wildcard, tls_of, valid_routes, wildcard_of
+from core.settings.routes import is_wildcard, tls_of, wildcard_of
+from core.settings.service import settings_of
 from manager.state.store import View
 
 
@@ -17,9 +18,9 @@ def owner_of(spec: ServiceSpec) -> str:
 
 def new_routes(spec: ServiceSpec, former: ServiceSpec | None) -> list[Route]:
     """Return the routes of `spec` that its owner did not have in `former`, with the same settings."""
-    if not (routes := valid_routes(spec.labels)):
+    if not (routes := settings_of(spec).routes):
         return []
-    known = valid_routes(former.labels) if former is not None and owner_of(former) == owner_of(spec) else ()
+    known = settings_of(former).routes if former is not None and owner_of(former) == owner_of(spec) else ()
     return list(Counter(routes) - Counter(known))
 
 
@@ -39,7 +40,7 @@ def route_conflict(view: View, spec: ServiceSpec, former: ServiceSpec | None, wi
     users: dict[str, list[tuple[str, Route]]] = {}
     foreign: dict[str, tuple[ServiceSpec, str]] = {}
     for other in (spec, *(others[name] for name in sorted(others))):
-        for route in valid_routes(other.labels):
+        for route in settings_of(other).routes:
             for host in route.hosts:
                 users.setdefault(host, []).append((other.name, route))
                 if owner_of(other) != owner_of(spec):

@@ -3,30 +3,31 @@
 from collections.abc import Sequence
 
 from core.model import Service, ServiceSpec, Task, TaskState
-from core.settings.sidecars import NETWORK, SINCE, valid_sidecar
+from core.settings.service import settings_of
+from core.settings.sidecars import NETWORK, SINCE
 from manager.state.store import Event, EventKind, View
 from manager.state.store.level import level_of
 
 
 def is_sidecar(service: Service) -> bool:
-    return valid_sidecar(service.spec.labels) is not None
+    return settings_of(service.spec).sidecar is not None
 
 
 def shares_of(service: Service) -> tuple[str, ...]:
     """Return what the service shares with its main service; nothing if it is no sidecar."""
-    sidecar = valid_sidecar(service.spec.labels)
+    sidecar = settings_of(service.spec).sidecar
     return sidecar.shares if sidecar is not None else ()
 
 
 def changes_group(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether a service becomes a sidecar, stops being one, or gets another main service."""
-    before, after = (sidecar and sidecar.main.lower() for sidecar in map(valid_sidecar, (old.labels, new.labels)))
-    return before != after
+    before, after = settings_of(old).sidecar, settings_of(new).sidecar
+    return (before and before.main.lower()) != (after and after.main.lower())
 
 
 def main_of(view: View, service: Service) -> Service | None:
     """Return the main service of a sidecar; None if it does not exist, or if `service` is no sidecar."""
-    sidecar = valid_sidecar(service.spec.labels)
+    sidecar = settings_of(service.spec).sidecar
     return view.service_by_name(sidecar.main) if sidecar is not None else None
 
 

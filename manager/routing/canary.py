@@ -8,7 +8,8 @@ from core.clock import SECOND
 from core.ids import IdSource
 from core.model import CanaryStatus, Service, Task, TaskState, UpdateState, UpdateStatus
 from core.model.traffic import RouteCounts
-from core.settings.canary import MIN_REQUESTS, Canary, valid_canary
+from core.settings.canary import MIN_REQUESTS, Canary
+from core.settings.service import settings_of
 from core.units import format_duration
 from manager.orchestrator.rollout import PLACEMENT_LIMIT
 from manager.orchestrator.update_status import CANARY_FAILED, early_end
@@ -95,7 +96,7 @@ class CanarySupervisor:
 
     def _process(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
         service = tx.service(service_id)
-        settings = valid_canary(service.spec.labels) if service is not None else None
+        settings = settings_of(service.spec).canary if service is not None else None
         if service is None or service.canary is None or settings is None:
             self._observed.pop(service_id, None)
             return
@@ -254,7 +255,7 @@ def _message(service: Service, status: CanaryStatus, settings: Canary, now: int)
 
 def awaited(service: Service, now: int) -> str:
     """Return what the service's canary waits for besides the end of its interval; empty if there is nothing."""
-    status, settings = service.canary, valid_canary(service.spec.labels) if service.canary else None
+    status, settings = service.canary, settings_of(service.spec).canary if service.canary else None
     if status is None or settings is None or not status.step_started_at or not replicas_of(service):
         return ""
     return _awaited(service.spec.name, status, settings, now)

@@ -1,10 +1,11 @@
 """Checks that a service's old and new tasks can run side by side, and promotes canaries."""
 
-from core.errors import FailedPrecondition, InvalidArgument, ServiceRefused
+from core.errors import FailedPrecondition, InvalidArgument
 from core.model import EndpointSpec, PublishMode, Service, ServiceMode, ServiceSpec, Volume
-from core.settings.canary import canary_of
-from core.settings.routes import route_fields, valid_routes
-from core.settings.volumes import SHARING, Sharing, settings_of
+from core.settings import volumes
+from core.settings.canary import FAMILY
+from core.settings.routes import route_fields
+from core.settings.service import settings_of
 from manager.orchestrator.ordered import ORDERED, is_ordered
 from manager.queries.lookup import find_service
 from manager.queries.mounts import mounted_by
@@ -20,11 +21,8 @@ def check_canary(view: View, spec: ServiceSpec, service: Service | None) -> None
 
     `service` is the stored service; None for a new one.
     """
-    try:
-        if canary_of(spec.labels) is None:
-            return
-    except InvalidArgument as error:
-        raise ServiceRefused(spec.name, error.message) from None
+    if FAMILY.checked(spec) is None:
+        return
     if reason := _obstacle(spec) or _exclusive_volume(view, spec):
         raise InvalidArgument(f"service {spec.name} cannot have a canary, because {reason}, or leave out the canary")
     if service is not None and needs_canary(view, service, spec) and (change := _shared_change(view, service, spec)):
@@ -64,10 +62,10 @@ def _exclusive_volume(view: View, spec: ServiceSpec) -> str:
     for mounted in mounted_by(Service(spec=spec), 1):
         volume = view.named(Volume, mounted.name)
         labels = {**mounted.labels, **(volume.spec.labels if volume is not None else {})}
-        if not mounted.is_read_only and settings_of(labels).sharing is not Sharing.ALL:
+        if not mounted.is_read_only and volumes.settings_of(labels).sharing is not volumes.Sharing.ALL:
             return (
                 f"old and new tasks would both write to volume {mounted.name}: mount it read-only, give it the label "
-                f"{SHARING}={Sharing.ALL} if several writers are safe"
+                f"{volumes.SHARING}={volumes.Sharing.ALL} if several writers are safe"
             )
     return ""
 
@@ -82,8 +80,8 @@ def _shared_change(view: View, service: Service, spec: ServiceSpec) -> str:
     for network in filter(None, (view.network(reference.network_id) for reference in old.task.networks)):
         if kept.isdisjoint((network.id, network.spec.name.lower())):
             return f"remove it from the network {network.spec.name}"
-    protocols = {route.key: route.protocol for route in valid_routes(old.labels)}
-    for route in valid_routes(spec.labels):
+    protocols = {route.key: route.protocol for route in settings_of(old).routes}
+    for route in settings_of(spec).routes:
         if protocols.get(route.key, route.protocol) != route.protocol:
             return f"change the protocol of the route {route.key}"
     return ""

@@ -8,8 +8,8 @@ transaction, because the routers must never see tasks of both specs without a sh
 from dataclasses import replace
 
 from core.model import CanaryStatus, Service, ServiceSpec, TaskState, UpdateOrder, UpdateState, UpdateStatus
-from core.settings.canary import valid_canary
-from core.settings.routes import PREFIX, valid_routes
+from core.settings.routes import PREFIX
+from core.settings.service import settings_of
 from manager.orchestrator.update_status import config_of, roll_back
 from manager.queries.route_owners import route_conflict
 from manager.queries.tasks import is_live, is_running, is_wanted, replaces_tasks, want
@@ -27,11 +27,11 @@ def needs_canary(view: View, service: Service, spec: ServiceSpec) -> bool:
     Without old tasks that serve routes, there is nothing to protect, and nothing to compare new tasks with.
     """
     old = old_spec(service)
-    if valid_canary(spec.labels) is None or not replaces_tasks(old.task, spec.task):
+    if settings_of(spec).canary is None or not replaces_tasks(old.task, spec.task):
         return False
     tasks = view.tasks_of_service(service.id)
     return service.canary is not None or (
-        bool(valid_routes(old.labels)) and any(is_live(task) and is_running(view, task) for task in tasks)
+        bool(settings_of(old).routes) and any(is_live(task) and is_running(view, task) for task in tasks)
     )
 
 
@@ -50,7 +50,7 @@ def store_update(tx: Transaction, before: Service, after: Service) -> None:
     if after.spec.replicas != before.spec.replicas:
         old = replace(old, replicas=after.spec.replicas)  # a rollback must not undo the scaling
     after = replace(after, previous_spec=old, update_status=before.update_status)
-    former, wanted = valid_canary(before.spec.labels), valid_canary(after.spec.labels)
+    former, wanted = settings_of(before.spec).canary, settings_of(after.spec).canary
     if former is None or wanted is None or not is_needed:
         promote(tx, after, "the canary was ended", before.meta.updated_at)
     elif former.steps != wanted.steps:

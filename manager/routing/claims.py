@@ -11,7 +11,8 @@ from typing import NamedTuple
 from core.model import Service
 from core.model.routes import Route
 from core.settings.labels import STACK
-from core.settings.routes import OFF, valid_routes
+from core.settings.routes import OFF
+from core.settings.service import settings_of
 
 
 class _Claim(NamedTuple):
@@ -76,5 +77,5 @@ class RouteClaims:
 
 def _claims_of(service: Service) -> Iterator[tuple[Route, _Claim]]:
     owner = service.spec.labels.get(STACK) or service.id
-    for route in valid_routes(service.spec.labels):
+    for route in settings_of(service.spec).routes:
         yield route, _Claim(service.meta.created_at, service.id, owner, route.tls)

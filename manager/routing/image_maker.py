@@ -12,7 +12,7 @@ from core.errors import PyswarmError
 from core.ids import new_id
 from core.logs import logger
 from core.model import Image, Node, Router, Service
-from core.settings.routes import valid_routes
+from core.settings.service import settings_of
 from manager.images.holders import is_candidate, is_up
 from manager.images.manifests import LocalBlobs, read_image
 from manager.routing.haproxy_files import HostProxy, find_haproxy, image_blobs
@@ -85,7 +85,7 @@ class RouterImageMaker:
     def _concerns(self, event: Event) -> bool:
         item = event.object
         if isinstance(item, Service):
-            return bool(valid_routes(item.spec.labels))
+            return bool(settings_of(item.spec).routes)
         if isinstance(item, Node):  # it may have had the last copy
             is_lost = event.kind is EventKind.DELETE or not is_up(item)
             return is_lost and bool(self._store.find(Image, "node", item.id))

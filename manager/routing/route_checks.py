@@ -8,15 +8,8 @@ from core.errors import InvalidArgument, ResourceExhausted, ServiceRefused
 from core.ids import IdSource
 from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
-from core.settings.routes import (
-    MAX_CLUSTER_ROUTES,
-    described,
-    level_for,
-    route_fields,
-    routes_of,
-    valid_routes,
-    with_routes,
-)
+from core.settings.routes import MAX_CLUSTER_ROUTES, described, level_for, route_fields, routes_of, with_routes
+from core.settings.service import settings_of
 from manager.queries.route_owners import new_routes, route_conflict
 from manager.routing.certificates.secret_checks import check_own_certificates, uses_of
 from manager.routing.ports import check_new_ports
@@ -52,7 +45,7 @@ def check_routes(view: View, changes: Sequence[SpecChange], now: int, with_stack
     added: list[Route] = []
     for spec, former in changes:
         routes = new_routes(spec, former)
-        if routes or (former and former.task.node_networks != spec.task.node_networks and valid_routes(spec.labels)):
+        if routes or (former and former.task.node_networks != spec.task.node_networks and settings_of(spec).routes):
             _check_reachable(spec)
         if reason := route_conflict(view, spec, former, with_stack):
             raise ServiceRefused(spec.name, reason)
@@ -120,7 +113,7 @@ def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
     for route in added:
         if level_of(view) < (level := level_for(route)):
             raise TooNew(described(route), level)
-    total = sum(len(route.hosts) for service in view.services() for route in valid_routes(service.spec.labels))
+    total = sum(len(route.hosts) for service in view.services() for route in settings_of(service.spec).routes)
     if total > MAX_CLUSTER_ROUTES:
         raise ResourceExhausted(
             f"a cluster can have at most {MAX_CLUSTER_ROUTES} routes and redirects, not {total}: remove some, or use "

@@ -26,7 +26,8 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
-from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, SINCE, is_router, valid_routes
+from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, SINCE, is_router
+from core.settings.service import settings_of
 from manager.images.holders import copies_of
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.nodes import is_usable, must_leave, node_changed
@@ -64,7 +65,7 @@ class RouterKeeper:
         self._wake_up: int | None = None
 
     def start(self, tx: Transaction, now: int) -> int | None:
-        self._routed = {service.id for service in tx.services() if valid_routes(service.spec.labels)}
+        self._routed = {service.id for service in tx.services() if settings_of(service.spec).routes}
         self._wake_up = self._keep(tx, now)
         return self._wake_up
 
@@ -80,7 +81,7 @@ class RouterKeeper:
         """Return whether the event may concern the router."""
         item = event.object
         if isinstance(item, Service):
-            has_routes = event.kind is not EventKind.DELETE and valid_routes(item.spec.labels)
+            has_routes = event.kind is not EventKind.DELETE and settings_of(item.spec).routes
             (self._routed.add if has_routes else self._routed.discard)(item.id)
             return not self._routed or is_router(item.spec.task) or router_service(view) is None
         if not self._routed:

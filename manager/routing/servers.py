@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from core.model import PortConfig, Service, Task
 from core.model.routes import Route
 from core.model.routing import RouteServer
-from core.settings.routes import valid_routes
+from core.settings.service import settings_of
 from manager.queries.ingress_network import route_address
 from manager.queries.sidecars import may_serve
 from manager.queries.tasks import is_dirty, is_running, is_wanted
@@ -56,8 +56,8 @@ def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Map
     """Return `RouteServer.ports` for a task that an update replaces, because the update may change port or protocol."""
     previous = service.previous_spec
     # A task outlives changes of labels, so its own copy of the labels can be older than the previous spec.
-    labels = previous.labels if previous is not None and previous.task == task.spec else task.spec.service_labels
-    earlier = {route.key: route for route in valid_routes(labels)}
+    spec = previous if previous is not None and previous.task == task.spec else task.spec
+    earlier = {route.key: route for route in settings_of(spec).routes}
     protocols = {route.port: route.protocol for route in earlier.values()}
     published = {port.target_port for port in task.ports}
     ports = {}

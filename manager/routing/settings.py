@@ -3,7 +3,8 @@
 from typing import Any
 
 from core.model import Router, Service
-from core.settings.routes import ROUTER_NAME, is_router, valid_routes
+from core.settings.routes import ROUTER_NAME, is_router
+from core.settings.service import settings_of
 from manager.state.store import Transaction, View
 from manager.state.store.fast_replace import changed
 
@@ -31,4 +32,4 @@ def router_service(view: View) -> Service | None:
 
 def routed_service(view: View) -> Service | None:
     """Return one of the services that have routes, if any. This may read all services."""
-    return next((service for service in view.services() if valid_routes(service.spec.labels)), None)
+    return next((service for service in view.services() if settings_of(service.spec).routes), None)

@@ -9,7 +9,8 @@ from core.clock import SECOND
 from core.model import Service
 from core.model.routing import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
-from core.settings.routes import is_router, valid_routes
+from core.settings.routes import is_router
+from core.settings.service import settings_of
 from manager.queries.tasks import is_dead, is_live
 from manager.state.store import Commit, Store
 
@@ -139,7 +140,7 @@ class TrafficTable:
         service = self._store.service(service_id)
         if service is None:
             self._services.pop(service_id, None)
-        elif (routes := valid_routes(service.spec.labels)) or service_id in self._services:
+        elif (routes := settings_of(service.spec).routes) or service_id in self._services:
             known = self._services.setdefault(service_id, _ServiceRow())
             known.routes = {route.key: known.routes.get(route.key) or _RouteRow(route.port) for route in routes}
             for route in routes:

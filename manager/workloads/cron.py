@@ -9,7 +9,8 @@ from itertools import islice, takewhile
 
 from core.clock import SECOND
 from core.model import CronResult, DroppedTimes, NodeState, Service
-from core.settings.cron import MAX_COUNTED, Cron, Overlap, valid_cron
+from core.settings.cron import MAX_COUNTED, Cron, Overlap
+from core.settings.service import settings_of
 from core.units import format_duration
 from manager.orchestrator.restart import may_still_run
 from manager.state.store import Event, Transaction, View
@@ -55,7 +56,7 @@ class CronScheduler:
 
     def _process(self, tx: Transaction, job_id: str, now: int) -> None:
         job = tx.service(job_id)
-        if job is None or job.cron is None or (cron := valid_cron(job.spec.labels)) is None:
+        if job is None or job.cron is None or (cron := settings_of(job.spec).cron) is None:
             self._timers.clear(job_id)
             self._unreported_at.pop(job_id, None)
             return

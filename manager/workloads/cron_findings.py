@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from core.errors import InvalidArgument
 from core.model import CronResult, CronStatus, Service
-from core.settings.cron import CRON, MAX_COUNTED, PAUSED, TIMEOUT, Cron, cron_of, is_overdue, time_in_zone
+from core.settings.cron import CRON, FAMILY, MAX_COUNTED, PAUSED, TIMEOUT, Cron, is_overdue, time_in_zone
 from core.words import pluralize
 from manager.orchestrator.restart import may_still_run
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait, whole_seconds
@@ -24,7 +24,7 @@ def of_cron_job(view: View, service: Service, now: int) -> Iterator[Finding]:
             yield Finding(Code.CRON, Severity.WARNING, message, "update the service, or remove the label")
         return
     try:
-        cron = cron_of(service.spec.labels)
+        cron = FAMILY.read(service.spec.labels)
     except InvalidArgument as error:  # managers can have different zone databases
         yield Finding(Code.CRON, Severity.ERROR, f"this manager cannot run {name}: {error.message}")
         return

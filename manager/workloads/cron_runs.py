@@ -4,7 +4,8 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import CronResult, CronRun, CronStatus, JobStatus, Service, ServiceMode, Task, TaskState
-from core.settings.cron import Cron, valid_cron
+from core.settings.cron import Cron
+from core.settings.service import settings_of
 from core.words import pluralize, shortened
 from manager.queries.tasks import ended_by_itself, host_of, in_order, is_dead, iteration_of
 from manager.state.store import View
@@ -72,7 +73,7 @@ def with_result_of_tasks(view: View, job: Service, now: int) -> Service:
 def restored(job: Service, now: int) -> Service:
     """Return the job of a backup. Its run is not repeated, and the times since the backup may have run already."""
     job = with_result(job, CronResult.FAILED, "the cluster was restored from a backup made during this run", now)
-    return job if (cron := valid_cron(job.spec.labels)) is None else counted_from(job, cron, now)
+    return job if (cron := settings_of(job.spec).cron) is None else counted_from(job, cron, now)
 
 
 def is_kept(view: View, job: Service, task: Task) -> bool:

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from core.errors import InvalidArgument, ServiceRefused
+from core.errors import InvalidArgument
 from core.model import CronRun, CronStatus, JobStatus, Service, ServiceSpec
-from core.settings.cron import CRON, PAUSED, SWARM_CRONJOB, cron_of, valid_cron
+from core.settings.cron import CRON, FAMILY, PAUSED, SWARM_CRONJOB
 from core.settings.one_offs import ONE_OFF
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of
 from manager.queries.tasks import is_live, iteration_of
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
@@ -28,17 +28,14 @@ def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
                 f"service {spec.name} cannot depend on {other.spec.name}, because {_NEVER_COMPLETES}: "
                 "remove the dependency"
             )
-    try:
-        if cron_of(spec.labels) is None:
-            return
-    except InvalidArgument as error:
-        raise ServiceRefused(spec.name, error.message) from None
+    if FAMILY.checked(spec) is None:
+        return
     if not spec.mode.is_job:
         raise InvalidArgument(
             f"service {spec.name} has the label {CRON}, but is not a job: create it with the mode replicated-job or "
             "global-job"
         )
-    if valid_sidecar(spec.labels) is not None:
+    if settings_of(spec).sidecar is not None:
         raise InvalidArgument(
             f"service {spec.name} is a sidecar, so it runs whenever its main service does: move the labels {CRON}* to "
             "the main service"
@@ -65,13 +62,13 @@ def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
 
 def _awaited(spec: ServiceSpec) -> set[str]:
     """Return the names of the dependencies, in lower case. A sidecar's main service is none: each task waits alone."""
-    sidecar = valid_sidecar(spec.labels)
+    sidecar = settings_of(spec).sidecar
     return {item.service.lower() for item in spec.depends_on} - {sidecar.main.lower() if sidecar else ""}
 
 
 def created_job(job: Service, now: int) -> Service:
     """Return a new job with its status. It runs at once, unless it is a cron job."""
-    if (cron := valid_cron(job.spec.labels)) is None:
+    if (cron := settings_of(job.spec).cron) is None:
         return replace(job, job_status=JobStatus(last_execution=now))
     return counted_from(replace(job, job_status=JobStatus(), cron=CronStatus()), cron, now)
 
@@ -86,10 +83,10 @@ def updated_job(view: View, old: Service, new: Service, now: int, is_rollback: b
         if new.spec != old.spec:
             raise InvalidArgument(f"{old.spec.name} is a command of `stack run`, so it can only be removed")
         return old
-    cron = valid_cron(new.spec.labels)
+    cron = settings_of(new.spec).cron
     if cron is None:
         return replace(new, job_status=JobStatus((iteration_of(old) or 0) + 1, now), cron=None)
-    before = valid_cron(old.spec.labels) if old.cron is not None else None
+    before = settings_of(old.spec).cron if old.cron is not None else None
     if before is not None and new.spec == old.spec:
         return old
     if old.cron is None:

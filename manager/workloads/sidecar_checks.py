@@ -1,11 +1,11 @@
 """Checks that a sidecar and its main service can run as a group."""
 
-from core.errors import FailedPrecondition, InvalidArgument, ServiceRefused
+from core.errors import FailedPrecondition, InvalidArgument
 from core.model import DependencyCondition, DNSConfig, Placement, RunOptions, ServiceSpec
-from core.settings.canary import valid_canary
 from core.settings.labels import STACK
 from core.settings.routes import ROUTER_NAME, route_fields
-from core.settings.sidecars import IPC, NETWORK, PID, SIDECAR_OF, SINCE, Sidecar, sidecar_of, valid_sidecar
+from core.settings.service import settings_of
+from core.settings.sidecars import FAMILY, IPC, NETWORK, PID, SIDECAR_OF, SINCE, Sidecar
 from manager.orchestrator.ordered import ORDERED, is_ordered
 from manager.queries.sidecars import sidecars_of
 from manager.state.store import View
@@ -14,10 +14,7 @@ from manager.state.store.level import TooNew, level_of
 
 def check_sidecar(view: View, spec: ServiceSpec) -> None:
     """Raise InvalidArgument if `spec` has wrong sidecar labels, or does not suit its main service or its sidecars."""
-    try:
-        sidecar = sidecar_of(spec.labels)
-    except InvalidArgument as error:
-        raise ServiceRefused(spec.name, error.message) from None
+    sidecar = FAMILY.checked(spec)
     if sidecar is not None and level_of(view) < SINCE:
         raise TooNew(f"the label {SIDECAR_OF}", SINCE)
     check_group(view, spec)
@@ -25,7 +22,7 @@ def check_sidecar(view: View, spec: ServiceSpec) -> None:
 
 def check_group(view: View, spec: ServiceSpec) -> None:
     """Raise InvalidArgument if `spec` does not suit its main service or its sidecars. Wrong labels are ignored."""
-    sidecar = valid_sidecar(spec.labels)
+    sidecar = settings_of(spec).sidecar
     pairs = [(spec, other.spec) for other in sidecars_of(view, spec.name)]
     if sidecar is not None:
         if reason := _obstacle(spec, sidecar):
@@ -44,7 +41,7 @@ def check_group(view: View, spec: ServiceSpec) -> None:
 def _obstacle(spec: ServiceSpec, sidecar: Sidecar) -> str:
     if sidecar.main.lower() in (spec.name.lower(), ROUTER_NAME):
         return "neither the service itself nor the router can be its main service: name another service"
-    if valid_canary(spec.labels) is not None:
+    if settings_of(spec).canary is not None:
         return "groups have no canary updates: leave out the canary"
     completed = (sidecar.main.lower(), DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY)
     if any((item.service.lower(), item.condition) == completed for item in spec.depends_on):
@@ -75,7 +72,7 @@ def _obstacle(spec: ServiceSpec, sidecar: Sidecar) -> str:
 
 
 def _mismatch(main: ServiceSpec, sidecar: ServiceSpec) -> str:
-    if (other := valid_sidecar(main.labels)) is not None:
+    if (other := settings_of(main).sidecar) is not None:
         return f"{main.name} would be a sidecar too: make both sidecars of {other.main}"
     if main.labels.get(STACK) != sidecar.labels.get(STACK):
         return "they are not in the same stack: deploy both with one stack"
@@ -87,9 +84,9 @@ def _mismatch(main: ServiceSpec, sidecar: ServiceSpec) -> str:
             f"{main.name} depends on it, but a sidecar starts after its main task: remove the dependency, or make "
             f"{sidecar.name} the main service"
         )
-    own, options = valid_sidecar(sidecar.labels), main.task.container.run_options
+    own, options = settings_of(sidecar).sidecar, main.task.container.run_options
     if own is not None and IPC in own.shares and options is not None and options.ipc == "none":
         return f"{main.name} has the option ipc=none: leave that out, or do not share ipc"
-    if valid_canary(main.labels) is not None:
+    if settings_of(main).canary is not None:
         return f"groups have no canary updates: leave out the canary of {main.name}"
     return ""

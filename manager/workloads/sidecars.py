@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from core.ids import IdSource
 from core.model import DependencyCondition, JobStatus, MainTask, Service, Task, TaskState
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of
 from manager.orchestrator.restart import delay_end, may_replace, start_time, stop_limit
 from manager.queries.sidecars import main_of, shares_of, sidecars_of
 from manager.queries.tasks import (
@@ -69,7 +69,7 @@ class SidecarOrchestrator:
         return self._timers.next
 
     def _observe_service(self, tx: Transaction, service: Service) -> None:
-        sidecar = valid_sidecar(service.spec.labels)
+        sidecar = settings_of(service.spec).sidecar
         if sidecar is None:
             return
         if not sidecars_of(tx, sidecar.main):

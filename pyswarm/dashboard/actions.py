@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.settings.autoscale import LABEL as AUTOSCALE
-from core.settings.autoscale import PARSERS
+from core.settings.autoscale import parse_range
 from core.settings.cron import PAUSED
 from core.settings.volumes import Policy, Sharing, settings_of
 from core.words import pluralize, shortened
@@ -128,7 +128,7 @@ def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
 
 
 def _change_range(cluster: Cluster, service: Json, value: str) -> Plan:
-    least, most = PARSERS[AUTOSCALE](value)
+    least, most = parse_range(value)
     now = cluster.status_of(service)["Total"]
     wanted = min(max(now, least), most)
     first = f"Keeps {now} {pluralize(now, 'task')}" if wanted == now else f"Goes from {now} to {wanted} tasks"

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from scripts.reference import api, commands, compose, findings, metrics
+from scripts.reference import api, commands, compose, findings, labels, metrics
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
 PAGES = {
@@ -10,6 +10,7 @@ PAGES = {
     "commands.md": commands.blocks,
     "compose.md": compose.blocks,
     "findings.md": findings.blocks,
+    "labels.md": labels.blocks,
     "metrics.md": metrics.blocks,
 }
 

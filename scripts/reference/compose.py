@@ -7,7 +7,9 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
+from core.settings import routes
 from pyswarm.client.compose.unsupported import IGNORED_PATHS, REFUSED
+from pyswarm.client.inputs.families import FAMILIES
 from scripts.reference.markdown import code, table
 
 _SCHEMA = json.loads((files("pyswarm.client.compose") / "compose-spec.json").read_text("utf-8"))
@@ -69,6 +71,15 @@ def treatments() -> dict[str, tuple[str, str]]:
     """Return the treatment and its description for each path. What is ignored or refused includes its nested keys."""
     found = {path: ("ignored", reason) for path, reason in IGNORED_PATHS.items()}
     found |= {f"services.*.{key}": ("refused", reason) for key, reason in REFUSED.items()}
+    for key, row in routes.SETTINGS.items():
+        found[f"services.*.x-routes.{key}"] = (
+            "used",
+            row.help + (f"; by default `{row.default}`" if row.default else ""),
+        )
+    for family in FAMILIES:
+        for key, row in family.settings.items():
+            as_list = ", as a list. A later file replaces the whole list" if row.is_list else ""
+            found[f"services.*.{family.key}.{key}"] = ("used", f"`--{row.flag}`{as_list}")
     for prefix, keys in tomllib.loads(Path(__file__).with_name("compose_keys.toml").read_text()).items():
         for key, text in keys.items():
             path = f"{prefix}.{key}".lstrip(".")

@@ -44,7 +44,7 @@ def steps_of(counts: Sequence[int]) -> list[tuple[int, int]]:
 @st.composite
 def services(draw: st.DrawFn) -> tuple[Autoscale, int]:
     minimum, start, maximum = sorted(draw(st.lists(st.integers(1, 60), min_size=3, max_size=3)))
-    return Autoscale(minimum, maximum, {Metric.CPU: Target(1)}, draw(st.integers(2, 20)) * PERIOD), start
+    return Autoscale((minimum, maximum), cpu=Target(1), down_after=draw(st.integers(2, 20)) * PERIOD), start
 
 
 loads = st.floats(0, 80)
@@ -82,14 +82,14 @@ def test_noise_never_makes_a_service_grow_after_it_has_shrunk(
 
 @given(loads, loads, st.integers(1, 9), st.integers(1, 9))
 def test_peaks_that_return_within_down_after_cause_no_step_down(low: float, high: float, on: int, off: int) -> None:
-    settings = Autoscale(1, 100, {Metric.CPU: Target(1)})
+    settings = Autoscale((1, 100), cpu=Target(1))
     counts = follow(settings, 1, ([high] * on + [low] * off) * 12)
     assert counts == sorted(counts)
 
 
 @given(st.floats(0.05, 1), st.integers(2, 20))
 def test_recorded_load_makes_a_service_grow_and_then_shrink_without_swinging(target: float, wait: int) -> None:
-    settings = Autoscale(1, 30, {Metric.CPU: Target(target)}, wait * PERIOD)
+    settings = Autoscale((1, 30), cpu=Target(target), down_after=wait * PERIOD)
     counts = follow(settings, 1, [*RECORDED, *[0] * (wait + 2)])
     growing = [size > 0 for _, size in steps_of(counts)]
     assert growing == sorted(growing, reverse=True)

@@ -4,14 +4,14 @@ import re
 
 import pytest
 
-from core.settings import canary, proxy_protocol, ready, routes, socket_mounts, volumes
+from core.settings import proxy_protocol, ready, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
-from pyswarm.client.inputs.workloads import FAMILIES
+from pyswarm.client.inputs.families import FAMILIES
 from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
 
 ROOT = FOLDER.parents[1]
-NO_LABELS = {"pyswarm.internal", "pyswarm.invalid", "pyswarm.service", "pyswarm.sidecar"}
+NO_LABELS = {"pyswarm.internal", "pyswarm.invalid", "pyswarm.service"}
 """Constants that look like labels: two DNS domains and a systemd unit."""
 
 
@@ -27,8 +27,8 @@ def test_every_key_of_the_schema_has_a_treatment() -> None:
     whole = tuple(f"{path}." for path, (treatment, _) in found.items() if treatment != "used")
     assert [key for key in keys if key not in found and not key.startswith(whole)] == []
     own = {key for key in found if key.startswith("services.*.x-")}
-    assert {f"services.*.x-routes.{key}" for key in routes.KEYS} <= own
-    assert {f"services.*.{family.key}.{key}" for family in FAMILIES for key in family.labels} <= own
+    assert {f"services.*.x-routes.{key}" for key in routes.SETTINGS} <= own
+    assert {f"services.*.{family.key}.{key}" for family in FAMILIES for key in family.settings} <= own
     assert found.keys() - keys - own == {"services.*.cgroupns_mode"}, "only Docker's command has this key"
 
 
@@ -47,6 +47,5 @@ def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
     labels |= {value for value in vars(volumes).values() if isinstance(value, str) and value.startswith(volumes.PREFIX)}
     assert {ORDERED, proxy_protocol.LABEL, socket_mounts.LABEL, volumes.BACKUP} <= labels
     shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
-    labels |= {ready.START_PERIOD, *(canary.PREFIX + key for key in canary.KEYS)}
-    labels |= {label for family in FAMILIES for label in family.labels.values()}
+    labels |= {row.label for family in (*FAMILIES, ready.FAMILY) for row in family.settings.values()}
     assert set(shown) == labels - {volumes.PREFIX} | {f"{routes.PREFIX}NAME.KEY"}

@@ -11,7 +11,7 @@ from core.clock import SECOND
 from core.docker.images import engine_name
 from core.errors import NotFound, Unavailable
 from core.model import Protocol, Task
-from core.settings.routes import valid_routes
+from core.settings.service import settings_of
 from core.transport.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
 from worker.engine_calls.local_engine import EngineGone, LocalEngine
@@ -72,7 +72,7 @@ async def _inspect(engine: LocalEngine, path: str) -> Mapping[str, Any] | None:
 
 def _targets(task: Task) -> set[tuple[Protocol, int]]:
     """Return the ports in the task to which published ports and routes lead."""
-    routes = {(Protocol.TCP, route.port) for route in valid_routes(task.spec.service_labels)}
+    routes = {(Protocol.TCP, route.port) for route in settings_of(task.spec).routes}
     return routes | {(port.protocol, port.target_port) for port in task.ports}
 
 

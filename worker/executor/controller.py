@@ -15,8 +15,8 @@ from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
-from core.settings.ready import valid_settings
 from core.settings.routes import is_router
+from core.settings.service import settings_of
 from core.settings.sidecars import IPC
 from core.units import format_duration
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
@@ -203,7 +203,7 @@ class ContainerController:
             serving.cancel()
 
     def _readiness_check(self) -> ReadinessCheck | None:
-        ports, container = valid_settings(self._task.spec.service_labels).ports, self._observed.container
+        ports, container = settings_of(self._task.spec).ready.ports, self._observed.container
         if ports is None or container is None or self._task.job_iteration is not None:
             return None
         return ReadinessCheck(self._task, container.pid, ports)

@@ -14,7 +14,8 @@ from core.errors import FailedPrecondition
 from core.model import Peers, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
 from core.settings import ready
-from core.settings.routes import H2C, HTTPS, OFF, valid_routes
+from core.settings.routes import H2C, HTTPS, OFF
+from core.settings.service import settings_of
 from worker.listeners import listeners_of
 from worker.network.namespace import call_inside
 
@@ -33,7 +34,7 @@ class ReadinessCheck:
     def __init__(self, task: Task, pid: int, ports: frozenset[int]) -> None:
         self._task, self._pid, self._ports = task, pid, ports
         self._peers = task.peers or Peers()
-        routes = sorted(valid_routes(task.spec.service_labels), key=lambda route: len(route.path), reverse=True)
+        routes = sorted(settings_of(task.spec).routes, key=lambda route: len(route.path), reverse=True)
         self._routes = {route.port: route for route in routes}
         """For each port, the route with the shortest path."""
         published = (port.target_port for port in task.ports if port.publish_mode is PublishMode.INGRESS)

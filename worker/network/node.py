@@ -16,7 +16,8 @@ from core.logs import logger
 from core.model import DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.network import PROBES
 from core.model.status import NodeReport
-from core.settings.routes import is_router, valid_routes
+from core.settings.routes import is_router
+from core.settings.service import settings_of
 from worker.database import Database
 from worker.network import Attachment, Standalone
 from worker.network.attachments import attachments_of
@@ -215,7 +216,7 @@ class NodeNetworks:
         """Return how to connect the task's container. Raises the errors of `_are_ready`."""
         wanted = {item.network_id for item in task.addresses}
         own = nameservers_of(task)
-        needs_ingress = is_router(task) or bool(valid_routes(task.spec.service_labels))
+        needs_ingress = is_router(task) or bool(settings_of(task.spec).routes)
         # An update in progress delays only tasks whose networks are not ready yet, and tasks with own DNS servers.
         if own or not wanted <= self._setup.ready & self._networks.keys():
             async with self._changed:

@@ -7,7 +7,7 @@ from graphlib import TopologicalSorter
 from core.errors import InvalidArgument
 from core.model import ReleasedService, ServiceSpec
 from core.settings.releases import Action
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of
 from manager.control.services import port_holders
 from manager.state.store import View
 
@@ -22,7 +22,7 @@ def in_order(
     """
     members = {member.name: member for member in changed if member.action != Action.REMOVE}
     one_shots = {name for name, member in members.items() if member.is_one_shot}
-    mains = {name: sidecar.main if (sidecar := valid_sidecar(spec.labels)) else name for name, spec in specs.items()}
+    mains = {name: sidecar.main if (sidecar := settings_of(spec).sidecar) else name for name, spec in specs.items()}
     # A group is replaced as a whole, so each of its services has the dependencies of all.
     needs: dict[str, set[str]] = {main: set() for main in mains.values()}
     for name, spec in specs.items():

@@ -9,11 +9,9 @@ from core.docker.images import images_of, registry_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, Service, ServiceSpec
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
-from core.settings.autoscale import with_kept_replicas
-from core.settings.cron import valid_cron
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, Revert, State
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of, with_kept_replicas
 from manager.control.networks import with_network_ids
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
@@ -131,7 +129,7 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
     if has_new_credentials or not is_same_spec(spec, service.spec):
         return Action.UPDATE
     is_due = spec.mode.is_job or not has_completed(view, service) if is_one_shot else state_of(service) in HALTED
-    lacks_schedule = service.cron is None and bool(valid_cron(spec.labels))  # an earlier version has stored it
+    lacks_schedule = service.cron is None and bool(settings_of(spec).cron)  # an earlier version has stored it
     return Action.RUN if is_named and (is_due or lacks_schedule) else Action.KEEP
 
 
@@ -146,7 +144,7 @@ def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
     return {
         spec.name
         for spec in specs
-        if (spec.mode.is_job or spec.name in awaited) and not (valid_cron(spec.labels) or valid_sidecar(spec.labels))
+        if (spec.mode.is_job or spec.name in awaited) and not (settings_of(spec).cron or settings_of(spec).sidecar)
     }
 
 
@@ -187,7 +185,7 @@ def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> Servic
     spec = replace(spec, task=replace(spec.task, container=container))
     validate_service_spec(spec)
     spec = with_kept_replicas(with_route_ports(with_network_ids(view, with_pinned_image(view, spec)), current), current)
-    if current is not None and spec.mode is current.mode and valid_sidecar(spec.labels):
+    if current is not None and spec.mode is current.mode and settings_of(spec).sidecar:
         # Clients see the numbers of the main service.
         numbers = {key: getattr(current, key) for key in ("replicas", "total_completions", "max_concurrent")}
         spec = replace(spec, **numbers)

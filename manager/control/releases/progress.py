@@ -6,9 +6,8 @@ from dataclasses import dataclass, replace
 from core.clock import SECOND
 from core.model import ReadyState, Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, UpdateStatus
 from core.model.traffic import RoutingStatus
-from core.settings.canary import valid_canary
 from core.settings.releases import NO_LIMIT, Cause, Progress, Revert, State
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of
 from core.units import format_duration
 from manager.control.releases.one_shots import busy_one_shots, is_busy
 from manager.control.services import port_holders
@@ -131,7 +130,7 @@ class Judge:
 
     def _waits_by_itself(self, spec: ServiceSpec) -> bool:
         """Return whether the service has not started yet, so that its tasks wait for its dependencies anyway."""
-        sidecar = valid_sidecar(spec.labels)
+        sidecar = settings_of(spec).sidecar
         main = self._services.get(sidecar.main if sidecar else spec.name)
         return not self._release.is_rollback if main is None else bool(main.wait_reason)
 
@@ -158,7 +157,7 @@ class Judge:
             return replace(verdict, progress=Progress.DONE)
         failing = next((item for item in status.findings if _is_error(item, Code.FAILURES)), None)
         if is_rolled_back or self._has_failed(member, status, sent_at, failing is not None):
-            code = Cause.CANARY_FAILED if is_rolled_back and valid_canary(spec.labels) else Cause.TASK_FAILED
+            code = Cause.CANARY_FAILED if is_rolled_back and settings_of(spec).canary else Cause.TASK_FAILED
             cause = self._failure(Cause.ONE_SHOT_FAILED if member.is_one_shot else code, service, status)
             return replace(verdict, progress=Progress.FAILED, cause=cause)
         for item in () if self._is_first else status.findings:  # in a new stack, the database may still start

@@ -86,7 +86,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
                 f"{label} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
             )
     _validate_order(spec)
-    ready.settings_of(spec.labels)
+    ready.FAMILY.read(spec.labels)
     _validate_socket_label(spec)
     paths.check_labels(spec.labels, [item.target for item in spec.task.container.mounts if item.type is MountType.BIND])
     check_size(spec)

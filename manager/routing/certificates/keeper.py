@@ -9,7 +9,8 @@ from core.ids import IdSource
 from core.model import Certificate, CertificateSpec, Router, Secret, Service
 from core.model.certificates import ACME, INTERNAL, OWN, ROOT
 from core.settings.acme import directory_of
-from core.settings.routes import SECRET, SINCE, is_internal, valid_routes
+from core.settings.routes import SECRET, SINCE, is_internal
+from core.settings.service import settings_of
 from manager.routing.certificates.choice import name_for
 from manager.routing.certificates.own import Mismatch
 from manager.routing.certificates.pem import with_chain
@@ -28,7 +29,7 @@ _ATTEMPTS_KEPT = 24 * 3600 * SECOND
 
 def names_needed_by(service: Service) -> set[str]:
     """Return the names of the Certificate objects for a service's routes."""
-    return {name_for(host, route.tls) for route in valid_routes(service.spec.labels) for host in route.hosts} - {""}
+    return {name_for(host, route.tls) for route in settings_of(service.spec).routes for host in route.hosts} - {""}
 
 
 def issuer_of(name: str) -> str:

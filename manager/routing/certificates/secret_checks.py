@@ -7,7 +7,8 @@ from core.errors import InvalidArgument
 from core.model import Secret, Service
 from core.model.routes import Route
 from core.settings.labels import STACK
-from core.settings.routes import SECRET, valid_routes
+from core.settings.routes import SECRET
+from core.settings.service import settings_of
 from manager.routing.certificates.own import Bundle, Mismatch, check_chain, check_half, read_bundle
 from manager.state.store import View, lookup
 
@@ -66,7 +67,7 @@ def uses_of(view: View, secret_names: Iterable[str]) -> list[tuple[Service, Rout
     return [
         (service, route)
         for service in view.services()
-        for route in valid_routes(service.spec.labels)
+        for route in settings_of(service.spec).routes
         if not names.isdisjoint(map(str.lower, route.secrets))
     ]
 

@@ -32,9 +32,9 @@ from core.model import (
 from core.model.secrets_and_configs import with_data
 from core.settings import autoscale
 from core.settings.labels import STACK
-from core.settings.routes import valid_routes, wildcard_of
+from core.settings.routes import wildcard_of
 from core.settings.run_options import host_devices
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of
 from core.settings.socket_mounts import normal_path
 from manager.state.store.fast_replace import changed
 
@@ -104,11 +104,11 @@ def _volumes_of_service(service: Service) -> Iterable[str]:
 
 
 def _hosts_of_service(service: Service) -> set[str]:
-    return {host for route in valid_routes(service.spec.labels) for host in route.hosts}
+    return {host for route in settings_of(service.spec).routes for host in route.hosts}
 
 
 def _main_of_service(service: Service) -> list[str]:
-    sidecar = valid_sidecar(service.spec.labels)
+    sidecar = settings_of(service.spec).sidecar
     return [sidecar.main.lower()] if sidecar is not None else []
 
 

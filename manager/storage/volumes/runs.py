@@ -18,6 +18,7 @@ from core.model import (
 from core.settings.cron import DEFAULT_DEADLINE
 from core.settings.cron_times import Schedule
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
+from core.units import parse_duration
 from manager.queries.bindings import claimants
 from manager.queries.nodes import hostname_of, is_usable, must_leave, name_of_node
 from manager.queries.tasks import is_live
@@ -29,6 +30,7 @@ from manager.storage.volumes.transfers import choose_node, is_busy, missing_feat
 FIRST_RETRY = 30 * SECOND
 """The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
 MAX_SNAPSHOTS = 200
+_DEADLINE = parse_duration(DEFAULT_DEADLINE)
 _SHORTEST_GRACE = 60 * SECOND
 _CLOCK_TOLERANCE = 60 * SECOND
 """A copy has its time from the home's clock. It counts for a scheduled time that is up to this much (ns) later."""
@@ -44,7 +46,7 @@ def is_overdue(runs: VolumeRuns, plan: Plan, now: int) -> bool:
         due = max(runs.data_at, runs.enabled_at) + plan.every
     else:
         due = schedule.next_after(max(runs.data_at + _CLOCK_TOLERANCE, runs.enabled_at))
-        if runs.started_at < due < now - DEFAULT_DEADLINE:
+        if runs.started_at < due < now - _DEADLINE:
             return True
     return now > due + max(interval_at(plan, due - 1) // 2, _SHORTEST_GRACE)
 
@@ -62,7 +64,7 @@ def next_time(runs: VolumeRuns, schedule: Schedule, now: int) -> int:
 
     A run counts for all times before its start, so an outage is followed by one run at most.
     """
-    return schedule.next_after(max(runs.started_at, runs.enabled_at or now, now - DEFAULT_DEADLINE - 1))
+    return schedule.next_after(max(runs.started_at, runs.enabled_at or now, now - _DEADLINE - 1))
 
 
 def _schedule_of(plan: Plan) -> Schedule | None:

@@ -3,13 +3,12 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.errors import InvalidArgument, ServiceRefused
+from core.errors import InvalidArgument
 from core.limits import MAX_REPLICAS
 from core.model import Service, ServiceMode, ServiceSpec
-from core.settings.autoscale import LABEL, MEMORY_WARNING, SINCE, Autoscale, Metric, autoscale_of, settings_for
-from core.settings.canary import valid_canary
-from core.settings.label_families import InvalidLabel
+from core.settings.autoscale import FAMILY, LABEL, MEMORY_WARNING, SINCE, Autoscale, Metric
 from core.settings.routes import route_fields
+from core.settings.service import settings_of
 from core.settings.sidecars import SIDECAR_OF
 from core.settings.volumes import PLACEMENT, Policy
 from manager.queries.bindings import bindings_of, can_bind, own_slots
@@ -25,11 +24,7 @@ def check_autoscale(view: View, spec: ServiceSpec, service: Service | None) -> N
 
     Raise TooNew while a manager would ignore the labels. `service` is the stored service; None for a new one.
     """
-    try:
-        settings = autoscale_of(spec.labels)
-    except InvalidLabel as error:
-        raise ServiceRefused(spec.name, error.message) from None
-    if settings is None:
+    if (settings := FAMILY.checked(spec)) is None:
         return
     if reason := _obstacle(spec, settings) or _bound_volume(view, spec, settings, service):
         raise InvalidArgument(f"service {spec.name} cannot be autoscaled, because {reason}")
@@ -39,7 +34,7 @@ def check_autoscale(view: View, spec: ServiceSpec, service: Service | None) -> N
 
 def autoscale_warnings(spec: ServiceSpec, before: Service | None, after: Service) -> Iterator[str]:
     """Yield the warnings about a request with `spec`, which has changed `before` to `after`."""
-    if (settings := settings_for(spec)) is None:
+    if (settings := settings_of(spec).autoscale) is None:
         return
     if Metric.MEMORY in settings.targets and (before is None or Metric.MEMORY.label not in before.spec.labels):
         yield MEMORY_WARNING
@@ -57,7 +52,7 @@ def _obstacle(spec: ServiceSpec, settings: Autoscale) -> str:
         return f"it is {'a job' if spec.mode.is_job else 'global'}: use a replicated service"
     if SIDECAR_OF in spec.labels:
         return "a sidecar has as many tasks as its main service: autoscale the main service"
-    has_canary = valid_canary(spec.labels) is not None
+    has_canary = settings_of(spec).canary is not None
     if settings.maximum > (most := canary_checks.MAX_REPLICAS if has_canary else MAX_REPLICAS):
         return f"a service {'with a canary ' if has_canary else ''}can have at most {most} replicas: lower the maximum"
     if settings.maximum > 1 and (address := next(filter(None, (item.address for item in spec.task.networks)), "")):

@@ -7,7 +7,8 @@ from statistics import fmean
 from core.clock import SECOND
 from core.model import AutoscaleStep, NodeState, Service, Task, TaskState
 from core.model.autoscale import AutoscaleStatus, Load
-from core.settings.autoscale import READY_AFTER, SINCE, Autoscale, Hold, Metric, settings_for
+from core.settings.autoscale import READY_AFTER, SINCE, Autoscale, Hold, Metric
+from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.tasks import is_live, is_running, replicas_of
 from manager.routing.canary import Traffic
@@ -67,7 +68,7 @@ class Autoscaler:
     def _process(self, tx: Transaction, service_id: str, now: int) -> int:
         """Decide about one service. Return the number of its live tasks."""
         service = tx.service(service_id)
-        settings = settings_for(service.spec) if service is not None and level_of(tx) >= SINCE else None
+        settings = settings_of(service.spec).autoscale if service is not None and level_of(tx) >= SINCE else None
         if service is None or settings is None:
             self._memories.pop(service_id, None)
             self._readings.statuses.pop(service_id, None)

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from core.model import Service, ServiceMode
 from core.model.autoscale import AutoscaleStatus
-from core.settings.autoscale import DOWN_AFTER, LABEL, READY_AFTER, Autoscale, Hold, Metric, autoscale_of, describe_load
+from core.settings.autoscale import DOWN_AFTER, FAMILY, LABEL, READY_AFTER, Autoscale, Hold, Metric, describe_load
 from core.settings.label_families import InvalidLabel
 from core.settings.routes import ROUTER_NAME
 from core.units import format_duration
@@ -21,7 +21,7 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
     if LABEL not in spec.labels:
         return
     try:
-        settings = autoscale_of(spec.labels)
+        settings = FAMILY.read(spec.labels)
     except InvalidLabel as error:  # earlier versions stored any label
         yield Finding(Code.AUTOSCALE, Severity.WARNING, f"{spec.name} is not autoscaled: {error.message}")
         return

@@ -7,7 +7,8 @@ from contextlib import AbstractAsyncContextManager
 from core.clock import SECOND, Clock
 from core.errors import PyswarmError
 from core.logs import logger
-from core.settings.autoscale import Metric, settings_for
+from core.settings.autoscale import Metric
+from core.settings.service import settings_of
 from core.transport.streams import Stream
 from manager.queries.tasks import is_live, is_running
 from manager.state.store import Commit, Store, View
@@ -97,7 +98,7 @@ class UsageSampler:
 def _services_by_node(view: View) -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
     for service in labelled_services(view):
-        settings = settings_for(service.spec)
+        settings = settings_of(service.spec).autoscale
         if settings is not None and settings.targets.keys() != {Metric.REQUESTS}:
             for task in view.tasks_of_service(service.id):
                 if is_live(task) and is_running(view, task):

@@ -14,6 +14,7 @@ from pyswarm.cli.parsing.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Ch
 from pyswarm.cli.service.change import env_key
 from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.service.explain import print_explanation
+from pyswarm.cli.service.families import check_scalable, sidecar_option
 from pyswarm.cli.service.flags import apply_shared, shared_flags
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
@@ -21,7 +22,6 @@ from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, change_routes
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
-from pyswarm.cli.service.workloads import check_scalable, sidecar_option
 from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.images import pin_image

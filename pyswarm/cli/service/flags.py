@@ -20,9 +20,8 @@ from pyswarm.cli.parsing.options import (
     Switch,
     mapping,
 )
-from pyswarm.cli.service.canary import canary_flags, change_canary
+from pyswarm.cli.service.families import change_families, family_flags
 from pyswarm.cli.service.run_options import apply_single, single_flags
-from pyswarm.cli.service.workloads import change_workloads, workload_flags
 from pyswarm.client.connection import Json
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -150,7 +149,7 @@ _DEFAULT_REPLACEMENT = {
 
 
 def shared_flags(command: F) -> F:
-    command = single_flags(canary_flags(workload_flags(command)))
+    command = single_flags(family_flags(command))
     for declaration, settings in reversed(_SHARED):
         command = click.option(*declaration, **settings)(command)
     return detach_option(quiet_progress_option(command))
@@ -184,8 +183,7 @@ def apply_shared(spec: Json, given: dict[str, Any]) -> None:
     apply_single(container, given)
     change_capabilities(container, given["cap_add"], given["cap_drop"])
     change_health(container, given)
-    change_canary(spec, given)
-    change_workloads(spec, given)
+    change_families(spec, given)
     _apply_resources(template, given)
     _apply_log_driver(template, given)
     if given["endpoint_mode"] is not None:

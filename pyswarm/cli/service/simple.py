@@ -8,9 +8,9 @@ from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_scale
 from pyswarm.cli.service.arguments import service_argument, services_argument
+from pyswarm.cli.service.families import check_scalable
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.service.waiting import follow_change
-from pyswarm.cli.service.workloads import check_scalable
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, fail_if

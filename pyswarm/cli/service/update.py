@@ -11,13 +11,13 @@ from pyswarm.cli.parsing.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT,
 from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.change import change_spec, unmatched_removals
 from pyswarm.cli.service.consent import offer_consent
+from pyswarm.cli.service.families import check_scalable, removal_flags
 from pyswarm.cli.service.flags import shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
-from pyswarm.cli.service.workloads import check_scalable
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import send_update
@@ -46,9 +46,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @click.option("--network-rm", "networks_to_remove", multiple=True, type=NETWORK_NAME, help="Remove a network.")
 @update_lists
 @click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed; run a cron job now.")
-@click.option("--no-cron", is_flag=True, help="Remove the schedule. The job then runs once, now.")
-@click.option("--no-autoscale", is_flag=True, help="Remove the autoscaling, and keep the number of replicas.")
-@click.option("--no-canary", is_flag=True, help="Remove the canary settings, so that updates are rolling updates.")
+@removal_flags
 @click.option("--rollback", is_flag=True, help="Rollback to previous specification.")
 @shared_flags
 @click.pass_obj

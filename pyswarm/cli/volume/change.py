@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
-from core.settings.volumes import PREFIX, BackupMode, Policy, Sharing, check_labels
+from core.settings.volumes import FAMILY, PREFIX
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
@@ -19,39 +19,14 @@ from pyswarm.client.texts.volumes import set_aside
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def _checked(setting: str, value: str) -> str:
-    check_labels({PREFIX + setting: value})
-    return value
-
-
-_SETTINGS: dict[str, tuple[click.ParamType[str], str]] = {
-    "placement": (
-        Choice([*map(str, Policy)]),
-        "What a task does if the volume's node cannot run it. pin: wait. move: wait, but a drain moves the volume. "
-        "prefer: start elsewhere with an empty volume, and warn. any: start anywhere, as in Swarm.",
-    ),
-    "sharing": (Choice([*map(str, Sharing)]), "With all, a start-first update runs two tasks on the volume."),
-    "backup": (
-        Parsed("plan", partial(_checked, "backup")),
-        "A backup target with an interval or a cron schedule, and the snapshots to keep, like "
-        "'offsite every=1h keep=24h,7d,4w' or 'offsite cron=30 2 * * * timezone=Europe/Berlin', or off.",
-    ),
-    "backup-mode": (
-        Choice([*map(str, BackupMode)]),
-        "Whether the containers are paused, stopped or left running while the data is copied.",
-    ),
-    "backup-before": (Parsed("command", str), "A shell command to run in the container before each backup."),
-    "standby": (
-        Parsed("plan", partial(_checked, "standby")),
-        "Keep a copy on a second node, and renew it at an interval, like 5m or '5m node=w2', or off.",
-    ),
-}
-"""The type and help of each flag that sets the label of the same name."""
+_SETTINGS = {row.label.removeprefix(PREFIX): row for row in FAMILY.settings.values() if row.form}
 
 
 def _setting_options(function: F) -> F:
-    for setting, (kind, text) in reversed(_SETTINGS.items()):
-        function = click.option(f"--{setting}", type=kind, help=text)(function)
+    for flag, row in reversed(_SETTINGS.items()):
+        is_choice, check = "|" in row.form, partial(FAMILY.checked_text, row.label)
+        kind = Choice(row.form.split("|")) if is_choice else Parsed(row.form, check)
+        function = click.option(f"--{flag}", type=kind, help=row.help)(function)
     return function
 
 

@@ -11,13 +11,14 @@ from typing import Any
 from pyswarm.client.compose import routes
 from pyswarm.client.compose.document import Items, KeyPath, Place, Table
 from pyswarm.client.compose.readings import Difference, Readings
+from pyswarm.client.inputs.families import FAMILIES
 
 _Identity = Callable[[Any], Hashable]
 
 _COMMANDS = ("command", "entrypoint")
 _REPLACED = frozenset(
     {*_COMMANDS, "healthcheck.test", "ulimits.*", "build.ulimits.*", "environment.*", "build.args.*"}
-    | {"x-canary.steps", "x-sidecar-of.shares"}
+    | {f"{family.key}.{key}" for family in FAMILIES for key, row in family.settings.items() if row.is_list}
 )
 """The values that a later file replaces as a whole, even by an empty value."""
 _NAMED = ("networks", "ulimits", "build.ulimits", "environment", "build.args")

@@ -9,11 +9,11 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Items, Place, StackError, Table, text_of
+from pyswarm.client.compose.families import long_form
 from pyswarm.client.compose.readings import Readings
 from pyswarm.client.compose.shell_words import words_of
-from pyswarm.client.compose.workloads import long_form
+from pyswarm.client.inputs.families import WORKLOADS
 from pyswarm.client.inputs.ports import parse_publish
-from pyswarm.client.inputs.workloads import FAMILIES
 
 Normalize = Callable[[Any, Place], Any]
 
@@ -355,5 +355,5 @@ _SERVICE: Mapping[str, Normalize] = {
     "tmpfs": _TEXTS,
     "ulimits": _limits,
     "x-routes": _items(lambda value, place: [value]),
-    **{family.key: partial(long_form, family) for family in FAMILIES},
+    **{family.key: partial(long_form, family) for family in WORKLOADS},
 }

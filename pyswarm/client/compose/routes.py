@@ -19,6 +19,7 @@ from core.settings.routes import (
     with_routes,
 )
 from pyswarm.client.compose.document import Place, StackError, Table, text_of
+from pyswarm.client.compose.families import OUTSIDE_DEPLOY
 from pyswarm.client.compose.names import object_name, undefined
 from pyswarm.client.compose.section import Section
 from pyswarm.client.inputs.routes import short_route
@@ -46,6 +47,14 @@ def secrets_of_routes(service: Table) -> set[str]:
     """Return the file's names of the secrets that hold certificates for the service's routes."""
     items = [item for item in service.get(KEY) or () if isinstance(item, Table)]
     return {name for item in items for name in Route(tls=str(item.get("tls"))).secrets}
+
+
+def mistaken_route_keys(service: Section) -> Iterator[tuple[Section, str, str]]:
+    """Yield each key that probably stands for `x-routes`: its section, its name and the reason."""
+    if "x-route" in service:
+        yield service, "x-route", f"the key is called {KEY}"
+    if KEY in (deploy := service.section("deploy")):
+        yield deploy, KEY, OUTSIDE_DEPLOY
 
 
 def identity_of(item: Any) -> str:

@@ -12,12 +12,11 @@ from jsonschema import Draft202012Validator
 from jsonschema.exceptions import ValidationError, best_match
 from jsonschema.validators import extend
 
-from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
-from pyswarm.client.inputs.workloads import FAMILIES
+from pyswarm.client.inputs.families import FAMILIES
 
-_OWN_KEYS = (ROUTES_KEY, CANARY_KEY, *(family.key for family in FAMILIES))
+_OWN_KEYS = (ROUTES_KEY, *(family.key for family in FAMILIES))
 _KINDS = {
     "object": "a mapping",
     "array": "a list",

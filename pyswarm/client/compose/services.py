@@ -8,7 +8,7 @@ from core.docker.images import is_image_name
 from core.settings.labels import COMPOSE_SERVICE
 from core.settings.sidecars import SHARES, SIDECAR_OF
 from pyswarm.client.compose.builds import built_name
-from pyswarm.client.compose.canary import canary_labels
+from pyswarm.client.compose.families import family_labels
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import IMAGE, labelled, object_name, scoped, service_name, undefined
@@ -18,9 +18,8 @@ from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import stated_mode, stated_replicas
 from pyswarm.client.compose.start_order import COMPLETED, dependencies, is_awaited
-from pyswarm.client.compose.workloads import family_labels
 from pyswarm.client.formatting import tagged_image_name
-from pyswarm.client.inputs.workloads import AUTOSCALE, CRON, SIDECAR
+from pyswarm.client.inputs.families import AUTOSCALE, CRON, FAMILIES, SIDECAR
 
 Json = dict[str, Any]
 
@@ -65,8 +64,10 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
 
 
 def _labels(service: Section, stack: Stack, name: str, key: str) -> dict[str, str]:
-    labels = labels_with_routes(service, stack.secrets, name) | canary_labels(service)
-    labels |= family_labels(service, CRON) | family_labels(service, AUTOSCALE)
+    labels = labels_with_routes(service, stack.secrets, name)
+    for family in FAMILIES:
+        if family is not SIDECAR:  # other keys make sidecars too
+            labels |= family_labels(service, family)
     if attached := stack.sidecars.get(key):
         own = {SIDECAR_OF: service_name(name, attached.main), SHARES: ",".join(sorted(attached.shares))}
         # Labels that say the same stay as they are written, so that `docker stack deploy` sends the same spec.

@@ -3,15 +3,13 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from core.settings.canary import valid_canary
 from core.settings.sidecars import IPC, NETWORK, PID, SHARES, SIDECAR_OF, VOLUMES, VOLUMES_READ_ONLY
-from pyswarm.client.compose.canary import canary_labels
 from pyswarm.client.compose.document import Table
+from pyswarm.client.compose.families import family_labels
 from pyswarm.client.compose.names import undefined
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.start_order import COMPLETED, awaited_by, is_awaited
-from pyswarm.client.compose.workloads import family_labels
-from pyswarm.client.inputs.workloads import AUTOSCALE, CRON, SIDECAR
+from pyswarm.client.inputs.families import AUTOSCALE, CANARY, CRON, SIDECAR
 
 NAMESPACE_KEYS = {"network_mode": NETWORK, "pid": PID, "ipc": IPC}
 _OF_MAIN = ("ports", "x-routes", "hostname", "dns", "dns_opt", "dns_search", "extra_hosts")
@@ -135,7 +133,7 @@ def _has_own_rules(service: Section) -> bool:
 
 
 def _has_canary(service: Section) -> bool:
-    return valid_canary(service.section("deploy").mapping("labels") | canary_labels(service)) is not None
+    return CANARY.valid(family_labels(service, CANARY)) is not None
 
 
 def _is_not_restarted(service: Section) -> bool:

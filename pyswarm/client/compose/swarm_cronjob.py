@@ -4,10 +4,10 @@ import json
 from collections.abc import Iterator
 
 from core.settings.cron import CRON as CRON_LABEL
-from core.settings.cron import SWARM_CRONJOB, valid_cron
+from core.settings.cron import OVERLAP, SWARM_CRONJOB, TIMEZONE
+from pyswarm.client.compose.families import family_labels
 from pyswarm.client.compose.section import Section
-from pyswarm.client.compose.workloads import family_labels
-from pyswarm.client.inputs.workloads import CRON
+from pyswarm.client.inputs.families import CRON
 
 _SCHEDULE = f"{SWARM_CRONJOB}schedule"
 
@@ -20,7 +20,7 @@ def cronjob_advice(service: Section) -> Iterator[str]:
     if family_labels(service, CRON):
         written.fail(_SCHEDULE, f"the job would run twice: remove the labels {SWARM_CRONJOB}*")
     schedule = written.text(_SCHEDULE).strip()
-    is_known = valid_cron({CRON_LABEL: schedule}) is not None
+    is_known = CRON.valid({CRON_LABEL: schedule}) is not None
     skips = written.text(f"{SWARM_CRONJOB}skip-running").lower() == "true"
     mode = "global-job" if service.section("deploy").text("mode") == "global" else "replicated-job"
     replicas = written.text(f"{SWARM_CRONJOB}replicas")
@@ -33,7 +33,7 @@ def cronjob_advice(service: Section) -> Iterator[str]:
         *([f"      replicas: {replicas}"] if replicas and mode == "replicated-job" else []),
         "      labels:",
         f"        {CRON_LABEL}: {json.dumps(schedule)}" + ("" if is_known else '  # rewrite it like "*/5 * * * *"'),
-        f"        {CRON.labels['overlap']}: {'skip' if skips else 'replace'}",
-        f"        {CRON.labels['timezone']}: UTC  # or the TZ of swarm-cronjob",
+        f"        {OVERLAP}: {'skip' if skips else 'replace'}",
+        f"        {TIMEZONE}: UTC  # or the TZ of swarm-cronjob",
     ]
     yield "\n".join(lines) + "\n"

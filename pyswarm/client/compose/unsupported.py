@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 
 from core.settings.volumes import own_labels
-from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.differences import differences
 from pyswarm.client.compose.document import StackError, Table
+from pyswarm.client.compose.families import endless_retries, mistaken_keys
 from pyswarm.client.compose.fixed_addresses import ignored_addresses, subnets_in_use
 from pyswarm.client.compose.implied_mounts import OF_CONTAINER, is_main_of
 from pyswarm.client.compose.load import SECTIONS, Stack
@@ -20,13 +20,12 @@ from pyswarm.client.compose.networks import (
     networks_of,
     shares_network,
 )
-from pyswarm.client.compose.routes import KEY as ROUTES_KEY
+from pyswarm.client.compose.routes import mistaken_route_keys
 from pyswarm.client.compose.run_options import ignored_namespaces, run_options
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import NAMESPACE_KEYS, namespace_owner, stated_replicas
 from pyswarm.client.compose.swarm_cronjob import cronjob_advice
-from pyswarm.client.compose.workloads import endless_retries, mistaken_workload_keys
-from pyswarm.client.inputs.workloads import FAMILIES
+from pyswarm.client.inputs.families import FAMILIES
 
 IGNORED_PATHS = {
     "services.*.external_links": "containers in a shared network are found by their own names, without further aliases",
@@ -62,8 +61,9 @@ def check(stack: Stack) -> Iterator[str]:
                 raise StackError(service.places[key], f"services.{name}.{key}", f"not possible here: {REFUSED[key]}")
         yield from _ignored_values(service, f"services.{name}", stack)
         yield from run_options(Section(service, f"services.{name}"), stack).warnings
-        for meant in (ROUTES_KEY, CANARY_KEY, *(family.key for family in FAMILIES)):
-            yield from (_ignored(*mistake) for mistake in mistaken_keys(Section(service, f"services.{name}"), meant))
+        yield from (_ignored(*mistake) for mistake in mistaken_route_keys(Section(service, f"services.{name}")))
+        for family in FAMILIES:
+            yield from (_ignored(*mistake) for mistake in mistaken_keys(Section(service, f"services.{name}"), family))
         yield from _ignored_sharing(Section(service, f"services.{name}"), stack, name)
         yield from endless_retries(Section(service, f"services.{name}"))
         yield from cronjob_advice(Section(service, f"services.{name}"))
@@ -140,21 +140,6 @@ def _ignored_network_keys(service: Section, stack: Stack, name: str) -> Iterator
     for target, alias in links_of(service):
         if is_ambiguous(stack, target, alias):
             yield _ignored(service, "links", f"{alias} also stands for another service: use the name {target}")
-
-
-def mistaken_keys(service: Section, meant: str) -> Iterator[tuple[Section, str, str]]:
-    """Yield the section and name of each key that probably stands for the key `meant`, and why it has no effect.
-
-    The schema accepts any key that begins with `x-`.
-    """
-    if meant not in (ROUTES_KEY, CANARY_KEY):
-        return mistaken_workload_keys(service, meant)
-    deploy, outside = service.section("deploy"), "it belongs to the service, outside `deploy`"
-    candidates = {
-        ROUTES_KEY: [(service, "x-route", f"the key is called {ROUTES_KEY}"), (deploy, ROUTES_KEY, outside)],
-        CANARY_KEY: [(deploy, CANARY_KEY, outside), (deploy.section("update_config"), CANARY_KEY, outside)],
-    }
-    return ((section, key, reason) for section, key, reason in candidates[meant] if key in section)
 
 
 def _ignored_sharing(service: Section, stack: Stack, name: str) -> Iterator[str]:

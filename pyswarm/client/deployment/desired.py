@@ -6,11 +6,10 @@ from typing import NamedTuple
 
 from core.errors import InvalidArgument
 from core.host_addresses import PortHolders, with_address
-from core.settings.canary import valid_canary
 from core.settings.labels import STACK
-from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.differences import short_starts
 from pyswarm.client.compose.document import Table
+from pyswarm.client.compose.families import lost_settings, mistaken_keys
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, service_name
@@ -18,9 +17,9 @@ from pyswarm.client.compose.networks import is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
+from pyswarm.client.compose.routes import mistaken_route_keys
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.compose.unsupported import mistaken_keys
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.node_paths import label_paths
@@ -33,8 +32,8 @@ from pyswarm.client.deployment.routes import check_routes, removed_routes
 from pyswarm.client.deployment.safe_defaults import with_safe_defaults
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.inputs.families import FAMILIES
 from pyswarm.client.inputs.mounts import named_volumes
-from pyswarm.client.inputs.workloads import FAMILIES
 from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.workloads import with_kept_count
 
@@ -223,17 +222,12 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json
 
 def _check_mistaken_keys(service: Section, current: Json, desired: Json) -> None:
     """Raise StackError if the service would lose the settings of an `x-` key, and has a mistaken key for them."""
-    routes = list(removed_routes([current], [desired]))
-    loses_canary = valid_canary(current["Labels"]) and not valid_canary(desired["Labels"])
-    losses: dict[str, object] = {
-        ROUTES_KEY: routes and f"the route {routes[0]}",
-        CANARY_KEY: loses_canary and "the canary settings",
-    }
+    route = next(iter(removed_routes([current], [desired])), "")
+    losses = [(route and f"the route {route}", mistaken_route_keys(service))]
     for family in FAMILIES:
-        is_lost = family.labels_in(current["Labels"]) and not family.labels_in(desired["Labels"])
-        losses[family.key] = is_lost and f"the label {family.labels[family.first]}"
-    for meant, loss in losses.items():
-        for section, key, reason in mistaken_keys(service, meant) if loss else ():
+        losses.append((lost_settings(family, current["Labels"], desired["Labels"]), mistaken_keys(service, family)))
+    for loss, mistakes in losses:
+        for section, key, reason in mistakes if loss else ():
             section.fail(key, f"{reason}. Correct or delete it: the deployment would remove {loss}")
 
 

@@ -8,7 +8,7 @@ from core.levels import COMPLETE_SPEC_HEADER
 from core.settings import routes
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.inputs.workloads import FAMILIES
+from pyswarm.client.inputs.families import WORKLOADS
 
 _NEWER_FIELDS = {
     "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
@@ -35,10 +35,10 @@ def check_known_fields(client: Client, spec: Json) -> None:
             f"service {spec['Name']} has {routes.described(route)}, but the daemon at {client.host} runs a version of "
             "pyswarm that would ignore it: update and restart the daemon"
         )
-    for family in FAMILIES:
-        if family.labels[family.first] in (spec.get("Labels") or {}) and client.feature_level() < _WORKLOADS_SINCE:
+    for family in WORKLOADS:
+        if family.first_label in (spec.get("Labels") or {}) and client.feature_level() < _WORKLOADS_SINCE:
             raise FailedPrecondition(
-                f"service {spec['Name']} has the label {family.labels[family.first]}, but the daemon at {client.host} "
+                f"service {spec['Name']} has the label {family.first_label}, but the daemon at {client.host} "
                 "runs a version of pyswarm that would ignore it: update and restart the daemon"
             )
     for path, level in _NEWER_FIELDS.items():

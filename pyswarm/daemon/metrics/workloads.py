@@ -9,9 +9,10 @@ from prometheus_client.registry import Collector
 from core.clock import SECOND
 from core.model import CronStatus, Service
 from core.model.autoscale import AutoscaleStatus, Load
-from core.settings.autoscale import Autoscale, settings_for
+from core.settings.autoscale import Autoscale
 from core.settings.cron import is_overdue
 from core.settings.labels import STACK
+from core.settings.service import settings_of
 from manager.queries.tasks import replicas_of
 from manager.workloads.autoscaler.decision import idle_loads
 
@@ -59,7 +60,7 @@ class WorkloadCollector(Collector):
         """Yield the name, the further labels and the value of each of the service's samples."""
         if service.cron is not None:
             yield from ((f"cron_{name}", (), value) for name, value in _of_cron(service, service.cron, self._now))
-        elif settings := settings_for(service.spec):
+        elif settings := settings_of(service.spec).autoscale:
             yield from _of_autoscale(service, settings, self._loads.get(service.id, ()))
 
 

@@ -20,10 +20,8 @@ from core.model import (
     UpdateOrder,
     UpdateStatus,
 )
-from core.settings.autoscale import settings_for
-from core.settings.canary import valid_canary
-from core.settings.cron import valid_cron
 from core.settings.defaults import RESTART_DELAY, STOP_GRACE_PERIOD
+from core.settings.service import settings_of
 from manager.control import TaskCounts
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.start_conditions import is_blocked
@@ -137,15 +135,15 @@ def _show_dependency(dependency: ServiceDependency) -> Json:
 def _show_workload(service: Service) -> Json:
     """Return the field `Cron` or `Autoscale`, if the service has one."""
     spec = service.spec
-    if service.cron is not None and (cron := valid_cron(spec.labels)):
+    if service.cron is not None and (cron := settings_of(spec).cron):
         return {"Cron": show_cron(cron, service.cron)}
-    if autoscale := settings_for(spec):
+    if autoscale := settings_of(spec).autoscale:
         return {"Autoscale": show_autoscale(autoscale, service.autoscale)}
     return {}
 
 
 def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> Json:
-    settings = valid_canary(spec.labels)
+    settings = settings_of(spec).canary
     return {
         "Step": status.step + 1,
         "Steps": list(settings.steps if settings else ()),

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from core.model import Service
 from core.model.traffic import RouteCounts, RoutingStatus
-from core.settings.routes import valid_routes
+from core.settings.service import settings_of
 from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
 from pyswarm.daemon.wire.json_types import Json, show_time
 from worker.usage.report import total
@@ -85,7 +85,7 @@ def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> l
             **_show_counts(recent.get((service.id, route.key), RouteCounts())),
         }
         for service in services
-        for route in valid_routes(service.spec.labels)
+        for route in settings_of(service.spec).routes
     ]
 
 

@@ -13,7 +13,8 @@ from random import Random
 
 from core.clock import SECOND
 from core.model import Service, Task, TaskState
-from core.settings.autoscale import LABEL, settings_for
+from core.settings.autoscale import LABEL
+from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_unfinished
 from manager.state.store import Commit, EventKind
 from manager.workloads.autoscaler.readings import TaskLoad
@@ -83,7 +84,11 @@ class AutoscaleSimulation(Simulation):
 
     def _read(self, commit: Commit) -> None:
         for kind, new, old in commit.events:
-            if not isinstance(new, Service) or kind is EventKind.DELETE or not (settings := settings_for(new.spec)):
+            if (
+                not isinstance(new, Service)
+                or kind is EventKind.DELETE
+                or not (settings := settings_of(new.spec).autoscale)
+            ):
                 continue
             count = new.spec.replicas
             assert count == 0 or settings.minimum <= count <= settings.maximum, f"{new.id} has left its range"

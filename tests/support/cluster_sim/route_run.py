@@ -146,7 +146,7 @@ class CanaryRules:
     def _check_decision(self, old: Service, new: Service) -> None:
         assert old.canary is not None
         assert new.update_status is not None
-        settings, served, message = canary.canary_of(old.spec.labels), self._served[new.id], new.update_status.message
+        settings, served, message = canary.FAMILY.read(old.spec.labels), self._served[new.id], new.update_status.message
         assert settings is not None
         if new.canary is not None:
             if new.canary.step_started_at not in (0, old.canary.step_started_at):

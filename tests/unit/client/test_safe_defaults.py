@@ -49,7 +49,7 @@ def test_only_the_web_server_starts_first_and_no_task_is_replaced(tmp_path: Path
     assert safe["s_web"]["UpdateConfig"] == {"Parallelism": 1, "Monitor": 20 * SECOND, "Order": "start-first"}
     assert [orders(safe[name]) for name in ("s_web", "s_worker", "s_db")] == [["start-first"] * 2, *[[None] * 2] * 2]
     assert [sharing(safe[name]) for name in ("s_web", "s_worker", "s_db")] == ["all", "all", None]
-    assert ready.settings_of(safe["s_db"]["Labels"]) == ready.Settings(frozenset({5432}), 300 * SECOND)
+    assert ready.FAMILY.read(safe["s_db"]["Labels"]) == ready.Settings(frozenset({5432}), 300 * SECOND)
     assert [safe[name] == plain[name] for name in ("s_migrate", "s_nightly")] == [True, True]
     assert not any(change.restarts_tasks for name in safe for change in changes(plain[name], safe[name], {}))
 

@@ -8,8 +8,8 @@ from core.errors import InvalidArgument
 from core.model import TaskSpec
 from core.model.routes import Route
 from core.settings.routes import (
-    KEYS,
     ROUTER_RUNTIME,
+    SETTINGS,
     is_router,
     parse_route,
     route_labels,
@@ -111,7 +111,7 @@ def test_malformed_labels_are_skipped_and_kept() -> None:
         routes_of(labels)
 
 
-@given(st.dictionaries(st.sampled_from(KEYS), st.text() | st.text("aü.*/:,1-"), max_size=2))
+@given(st.dictionaries(st.sampled_from(list(SETTINGS)), st.text() | st.text("aü.*/:,1-"), max_size=2))
 def test_any_text_is_refused_or_becomes_a_stable_route_without_special_characters(fields: dict[str, str]) -> None:
     routes = valid_routes({f"pyswarm.route.1.{key}": value for key, value in (BASICS | fields).items()})
     assert routes_of(route_labels(routes)) == routes

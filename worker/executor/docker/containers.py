@@ -8,7 +8,7 @@ from http import HTTPStatus
 from core.errors import FailedPrecondition
 from core.logs import logger
 from core.model import LogOptions, RunOptions, Task
-from core.settings.ready import valid_settings
+from core.settings.service import settings_of
 from worker.engine.calls import EngineError, Object, ignoring
 from worker.executor.containers import (
     OUT_OF_MEMORY,
@@ -66,7 +66,7 @@ class DockerContainers(ContainerTable):
         config = container_config(task, self._labels[CLUSTER_LABEL], self._labels[NODE_LABEL], version, new.attachments)
         config["Image"] = new.image
         check = config.get("Healthcheck") or {}
-        if (period := valid_settings(task.spec.service_labels).start_period) and "StartPeriod" not in check:
+        if (period := settings_of(task.spec).ready.start_period) and "StartPeriod" not in check:
             with ignoring(HTTPStatus.NOT_FOUND):  # then `create` raises NoImage
                 of_image = ((await self._engine.inspect_image(new.image)).get("Config") or {}).get("Healthcheck") or {}
                 config["Healthcheck"] = with_start_period(check, of_image, period, version) or None

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from core.model import Mount, Task
-from core.settings.ready import valid_settings
+from core.settings.service import settings_of
 from worker.executor.containers import Container
 from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.folder import TaskFolder
@@ -28,7 +28,7 @@ class NativeContainer(Container):
         self.cgroup = Cgroup(record.cgroup)
         self.state = State()
         spec = record.task.spec
-        start_period = valid_settings(spec.service_labels).start_period
+        start_period = settings_of(spec).ready.start_period
         self.check = effective_check(spec.container.health_check, record.image_config, start_period)
         self.health = Health()
         """It has a meaning only with a `check`."""

@@ -4,7 +4,7 @@ from aiohttp import web
 
 from core.model import Certificate, CertificateSpec, Service
 from core.model.certificates import ROOT
-from core.settings.routes import valid_routes
+from core.settings.service import settings_of
 from manager.routing.certificates.choice import name_for
 from manager.routing.certificates.keeper import names_needed_by
 from manager.state.store import View
@@ -58,7 +58,7 @@ async def _reference(request: web.Request) -> str:
     view, _ = await control(request).read_state()
     if view.named(Certificate, ref) is not None:
         return ref
-    routes = (route for service in view.find(Service, "host", ref) for route in valid_routes(service.spec.labels))
+    routes = (route for service in view.find(Service, "host", ref) for route in settings_of(service.spec).routes)
     return next((name_for(ref, route.tls) for route in routes if ref in route.hosts), "") or ref
 
 

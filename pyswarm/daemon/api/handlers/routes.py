@@ -7,7 +7,8 @@ from aiohttp import web
 from core.model import Service
 from core.model.routes import Route
 from core.settings.labels import STACK
-from core.settings.routes import tls_of, valid_routes
+from core.settings.routes import tls_of
+from core.settings.service import settings_of
 from manager.control.filters import route_filter
 from manager.control.validation import validate_service_spec
 from manager.diagnosis import Finding
@@ -38,13 +39,13 @@ async def list_routes(request: web.Request) -> web.StreamResponse:
     """
     cluster, matches = control(request), route_filter(filters(request))
     view, now = await cluster.read_state()
-    services = [service for service in view.services() if valid_routes(service.spec.labels)]
+    services = [service for service in view.services() if settings_of(service.spec).routes]
     routing, shown = await routing_of(cluster, services), []
     for start in range(0, len(services), _SERVICES_PER_STEP):
         await asyncio.sleep(0)
         check = RouteCheck(view, routing, now)
         for service in services[start : start + _SERVICES_PER_STEP]:
-            routes, tasks = valid_routes(service.spec.labels), view.tasks_of_service(service.id)
+            routes, tasks = settings_of(service.spec).routes, view.tasks_of_service(service.id)
             servers = [server for task in tasks if (server := server_of(view, task, service, routes))]
             shown += [
                 _show(view, service, route, findings) | {"Servers": sum(bool(item.port_for(route)) for item in servers)}
@@ -92,6 +93,6 @@ async def check(request: web.Request) -> web.Response:
     for spec in specs:
         validate_service_spec(spec)
     await cluster.check_stack_routes(specs, removed, secrets)
-    if any(valid_routes(spec.labels) for spec in specs):
+    if any(settings_of(spec).routes for spec in specs):
         await cluster.check_router_image()
     return done(204)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState, UpdateStatus
 from core.settings.cron import CRON
 from core.settings.labels import STOPPED
-from core.settings.sidecars import valid_sidecar
+from core.settings.service import settings_of
 from core.units import format_duration
 from core.words import pluralize
 from pyswarm.common.spec_changes import changes, other_versions
@@ -33,7 +33,7 @@ def created(service: Service) -> Step:
     }
     count = counts.get(spec.mode)
     size = "a task on each node" if count is None else f"{count} {pluralize(count, 'task')}"
-    if sidecar := valid_sidecar(spec.labels):
+    if sidecar := settings_of(spec).sidecar:
         size = f"a task beside each task of {sidecar.main}"
     elif service.cron is not None:
         size += f" on the schedule {spec.labels.get(CRON)}"
@@ -79,7 +79,7 @@ def _spec_changes(earlier: Service, later: Service, network_names: Mapping[str, 
     for change in changes(before, after, network_names):
         prefix = next((prefix for prefix in _PREFIXES if change.field.startswith(prefix)), "")
         field = change.field.removeprefix(prefix)
-        if change.field.startswith("Mode.") and valid_sidecar(new.labels):
+        if change.field.startswith("Mode.") and settings_of(new).sidecar:
             continue  # clients send back the numbers of the main service, which have no effect here
         if field == f"Labels.{STOPPED}":
             yield "started after a migration" if change.after is None else "stopped for a migration"

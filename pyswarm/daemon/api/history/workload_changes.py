@@ -2,7 +2,8 @@
 
 from core.clock import SECOND
 from core.model import AutoscaleStep, CronResult, CronRun, DroppedTimes, Service
-from core.settings.cron import MAX_COUNTED, time_in_zone, valid_cron
+from core.settings.cron import MAX_COUNTED, time_in_zone
+from core.settings.service import settings_of
 from core.units import format_duration
 from pyswarm.daemon.api.history.service_changes import Step
 
@@ -47,7 +48,7 @@ def record_step(service: Service, record: Record) -> Step:
     event, item = record
     if isinstance(item, AutoscaleStep):
         return Step(event, f"{item.before} -> {item.after}: {item.reason}")
-    settings = valid_cron(service.spec.labels)
+    settings = settings_of(service.spec).cron
     zone = settings.timezone if settings else "UTC"
     return Step(event, _run_text(item, zone) if isinstance(item, CronRun) else _dropped_text(item, zone))
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from core.clock import SECOND
-from core.settings.canary import Canary, canary_of
+from core.settings.canary import FAMILY, Canary
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.output import compose_file
@@ -15,7 +15,7 @@ from tests.unit.client.compose.test_routes import WEB, loaded
 
 
 def canary_in(stack: Stack) -> Canary | None:
-    return canary_of(service_body(stack, "shop", "web")["Labels"])
+    return FAMILY.read(service_body(stack, "shop", "web")["Labels"])
 
 
 @pytest.mark.parametrize(

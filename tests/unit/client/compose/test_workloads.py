@@ -2,7 +2,7 @@
 
 import pytest
 
-from core.settings.sidecars import Sidecar, sidecar_of
+from core.settings.sidecars import FAMILY, Sidecar
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.compose.unsupported import check
@@ -30,7 +30,7 @@ def file_with(keys: str) -> str:
 )
 def test_keys_make_a_sidecar_where_it_can_run(keys: str, shares: tuple[str, ...] | None) -> None:
     labels = service_body(load(["-"], {}, file_with(keys)), "s", "a")["Labels"]
-    assert sidecar_of(labels) == (None if shares is None else Sidecar("s_web", shares))
+    assert FAMILY.read(labels) == (None if shares is None else Sidecar("s_web", shares))
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from core.model import (
     UpdateState,
 )
 from core.settings.labels import STACK
-from core.settings.sidecars import SHARES, SIDECAR_OF, Sidecar, sidecar_of
+from core.settings.sidecars import FAMILY, SHARES, SIDECAR_OF, Sidecar
 from manager.control import services
 from manager.state.store.level import TooNew
 from tests.support.memory.groups import GroupCluster, sidecar
@@ -31,7 +31,7 @@ COMPLETED = ServiceDependency("web", DependencyCondition.SERVICE_COMPLETED_SUCCE
 @pytest.mark.parametrize("name", ["web", "shop_web"])
 def test_a_sidecar_in_a_stack_may_use_the_short_name(name):
     labels = {STACK: "shop", SIDECAR_OF: name, SHARES: "pid, network"}
-    assert sidecar_of(labels) == Sidecar("shop_web", ("network", "pid"))
+    assert FAMILY.read(labels) == Sidecar("shop_web", ("network", "pid"))
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,69 @@
+"""Gives the settings in the labels of a stored spec. Each family is parsed once, at its first use."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import cached_property
+
+from core.model import ServiceSpec, TaskSpec
+from core.model.routes import Route
+from core.settings.autoscale import Autoscale, kept_replicas, valid_autoscale
+from core.settings.canary import Canary, valid_canary
+from core.settings.cron import Cron, valid_cron
+from core.settings.ready import Settings, valid_settings
+from core.settings.routes import valid_routes
+from core.settings.sidecars import Sidecar, valid_sidecar
+
+
+class ServiceSettings:
+    """Wrong labels count as absent, because earlier versions stored any label."""
+
+    def __init__(self, labels: Mapping[str, str], has_replicas: bool = False) -> None:
+        self._labels, self._has_replicas = labels, has_replicas
+        self._cron: Cron | None = None
+
+    @cached_property
+    def autoscale(self) -> Autoscale | None:
+        """Set if the autoscaler owns the number of replicas in a service's spec."""
+        return valid_autoscale(self._labels) if self._has_replicas else None
+
+    @cached_property
+    def canary(self) -> Canary | None:
+        return valid_canary(self._labels)
+
+    @property
+    def cron(self) -> Cron | None:
+        """A failure is not cached, because an update of the machine can add a missing time zone."""
+        self._cron = self._cron or valid_cron(self._labels)
+        return self._cron
+
+    @cached_property
+    def ready(self) -> Settings:
+        return valid_settings(self._labels)
+
+    @cached_property
+    def routes(self) -> tuple[Route, ...]:
+        return valid_routes(self._labels)
+
+    @cached_property
+    def sidecar(self) -> Sidecar | None:
+        return valid_sidecar(self._labels)
+
+
+def settings_of(spec: ServiceSpec | TaskSpec) -> ServiceSettings:
+    """Return the settings of a service, or of a task's service. The spec keeps them for the next call."""
+    try:
+        settings: ServiceSettings = spec.parsed_labels
+    except AttributeError:
+        if isinstance(spec, TaskSpec):
+            settings = ServiceSettings(spec.service_labels)
+        else:
+            settings = ServiceSettings(spec.labels, spec.mode.has_replicas)
+        object.__setattr__(spec, "parsed_labels", settings)
+    return settings
+
+
+def with_kept_replicas(spec: ServiceSpec, current: ServiceSpec | None) -> ServiceSpec:
+    """Return the spec to store when `spec` replaces `current`, which is None for a new service."""
+    if (settings := settings_of(spec).autoscale) is None:
+        return spec
+    return replace(spec, replicas=kept_replicas(settings, spec.replicas, current.replicas if current else 0))

@@ -1,0 +1,89 @@
+"""The flags for canary updates, cron jobs, autoscaling and sidecars."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeVar
+
+import click
+
+from core.settings.autoscale import valid_autoscale
+from core.settings.label_families import Family, InvalidLabel, Setting, label_text
+from pyswarm.cli.parsing.completion import complete_services
+from pyswarm.cli.parsing.options import Parsed, Switch
+from pyswarm.client.connection import Json
+from pyswarm.client.inputs.families import AUTOSCALE, CANARY, CRON, FAMILIES, SIDECAR
+from pyswarm.client.stopping import is_job
+from pyswarm.client.workloads import main_of
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_MAIN = SIDECAR.settings["service"]
+sidecar_option = click.option(f"--{_MAIN.flag}", metavar=_MAIN.form, shell_complete=complete_services, help=_MAIN.help)
+
+
+def family_flags(command: F) -> F:
+    """Add the flags that `service create` and `service update` share. Switches come last."""
+    rows = [(family, row) for family in FAMILIES for row in family.settings.values() if row is not _MAIN]
+    rows.sort(key=lambda item: not item[1].form)
+    for family, row in reversed(rows):
+        command = click.option(f"--{row.flag}", **_attributes(family, row))(command)
+    return command
+
+
+def removal_flags(command: F) -> F:
+    for family in (CANARY, AUTOSCALE, CRON):
+        command = click.option(f"--no-{family.name}", is_flag=True, help=family.removal)(command)
+    return command
+
+
+def change_families(spec: Json, given: dict[str, Any]) -> None:
+    """Write the given flags into the labels of `spec`. An empty value removes a setting. Raises ClickException."""
+    for family in FAMILIES:
+        flags = {row.label: row.flag for row in family.settings.values()}
+        values = {label: given.get(flag.replace("-", "_")) for label, flag in flags.items()}
+        texts = {label: label_text(value) for label, value in values.items() if value is not None}
+        labels = spec.get("Labels") or {}
+        if given.get(f"no_{family.name}"):
+            if texts:
+                other = "canary-* options" if family is CANARY else flags[min(texts)]
+                raise click.ClickException(f"--no-{family.name} conflicts with --{other}")
+            spec["Labels"] = {label: text for label, text in labels.items() if label not in family.labels_in(labels)}
+        elif texts:
+            if texts.get(family.first_label) == "":
+                raise click.ClickException(f"--{family.name} is empty: write it like {family.flag_example}")
+            spec["Labels"] = {label: text for label, text in (labels | texts).items() if text or label not in texts}
+            if family is not CANARY:  # its flags check their own values, and a manager checks the rest
+                _check(spec["Labels"], family, flags)
+    if given.get("cron") and not is_job(spec):
+        raise click.ClickException("--cron needs a job: create the service with the mode replicated-job or global-job")
+
+
+def check_scalable(spec: Json, count: int) -> None:
+    """Raise ClickException if a user's number of replicas would have no effect on the service."""
+    name, settings = spec["Name"], valid_autoscale(spec.get("Labels") or {})
+    if main := main_of(spec):
+        raise click.ClickException(f"{name} is a sidecar, with one task for each task of {main}: scale {main} instead")
+    if settings and count and (spec["Mode"].get("Replicated") or {}).get("Replicas") != 0:
+        raise click.ClickException(
+            f"{name} is autoscaled to {settings.minimum}-{settings.maximum} replicas. For a fixed number, run "
+            f"`pyswarm service update --autoscale {count}-{count} {name}`"
+        )
+
+
+def _attributes(family: Family[Any], row: Setting) -> dict[str, Any]:
+    if not row.form:
+        return {"cls": Switch, "help": row.help}
+    text = f"{row.help.removesuffix('.')} (default {row.default})." if row.default else row.help
+    if family is CANARY:
+        return {"type": Parsed(row.form, partial(family.checked_text, row.label)), "help": text}
+    return {"metavar": row.form, "help": text}
+
+
+def _check(labels: dict[str, str], family: Family[Any], flags: dict[str, str]) -> None:
+    try:
+        family.read(labels)
+    except InvalidLabel as error:
+        if error.label not in flags:
+            raise
+        problem = error.with_advice(f"write it like {family.flag_example}")
+        raise click.ClickException(f"--{flags[error.label]}: {problem}") from None

@@ -56,13 +56,13 @@ FIRST = (
     "tests/sim/raft/test_fuzz.py",
     "tests/packaging/test_machines.py",
     "tests/dashboard/test_pages.py",
-    "tests/api/test_mixed_versions.py",
+    "tests/api/managers/test_mixed_versions.py",
     "tests/sim/manager/test_cluster_sim.py",
     "tests/sim/manager/test_many_nodes.py",
     "tests/unit/cli/test_start_up.py",
-    "tests/api/test_engine_removals.py",
-    "tests/api/test_pyswarm_cli.py",
-    "tests/api/test_fuzz.py",
+    "tests/api/engine/test_removals.py",
+    "tests/api/commands/test_cli.py",
+    "tests/api/http/test_fuzz.py",
 )
 """The files that run first, in this order.
 

@@ -11,7 +11,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.clients.run import FOLDER, S3_SERVER
-from tests.support.lab.backup_cluster import (
+from tests.support.lab.backups import (
     VOLUME,
     backed_up_database,
     backup_of,

@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[2]
 FURTHER = [Path(path) for path in [os.environ.get("PYSWARM_COMPOSE_FILES")] if path]
 PROJECTS = [
     ROOT / "examples",
-    ROOT / "tests/api/stacks",
+    ROOT / "tests/api/stacks/files",
     *(item for path in FURTHER for item in sorted(path.glob("*/"))),
 ]
 COMPOSE = re.compile(r"^(services|include):", re.MULTILINE)

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.servers.dashboards import Dashboard, run_dashboard
+from tests.dashboard.dashboards import Dashboard, run_dashboard
 
 
 @pytest.fixture

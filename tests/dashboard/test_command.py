@@ -16,10 +16,10 @@ from core.model import Availability, ServiceSpec
 from pyswarm.daemon.node_api import InitRequest, JoinRequest
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.views.buttons import fingerprint
+from tests.dashboard.dashboards import Dashboard, run_dashboard
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.servers.api_server import serve
-from tests.support.servers.dashboards import Dashboard, run_dashboard
 
 
 def free_port() -> int:

@@ -12,7 +12,7 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.logs import read_log
-from tests.support.servers.dashboards import run_dashboard
+from tests.dashboard.dashboards import run_dashboard
 from tests.support.waiting import eventually
 
 

@@ -11,8 +11,8 @@ import aiohttp
 import pytest
 
 from core.model import ContainerSpec
+from tests.dashboard.dashboards import Dashboard, run_dashboard
 from tests.support.fakes.fake_engine import FakeEngine
-from tests.support.servers.dashboards import Dashboard, run_dashboard
 from tests.support.waiting import eventually
 
 OLD, NEW = (f"sha256:{digit * 64}" for digit in "12")

@@ -32,8 +32,8 @@ from manager.queries.tasks import is_live
 from manager.state.store import Transaction
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.usage import Usage
+from tests.dashboard.dashboards import Dashboard, run_dashboard
 from tests.support.servers.browser import TIMEOUT, Visit, start_browser, visit
-from tests.support.servers.dashboards import Dashboard, run_dashboard
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
 expect.set_options(timeout=TIMEOUT)

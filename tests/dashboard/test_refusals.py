@@ -11,7 +11,7 @@ import pytest
 from pyswarm.dashboard.access import Access
 from pyswarm.dashboard.app import make_app
 from pyswarm.dashboard.daemon import Daemon
-from tests.support.servers.dashboards import Dashboard, run_dashboard
+from tests.dashboard.dashboards import Dashboard, run_dashboard
 
 WITHOUT_DATA = {"/static/{name}", "/{path}", "/session", "/live"}
 """Routes that show nothing of the cluster, and `/live`, which receives the key in its first message."""

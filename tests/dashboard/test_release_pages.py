@@ -5,11 +5,11 @@ import json
 import pytest
 from playwright.async_api import Page, expect
 
+from tests.dashboard.dashboards import Dashboard
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
 from tests.dashboard.test_workload_pages import press
 from tests.support.commands.pyswarm_cli import PyswarmCli
-from tests.support.servers.dashboards import Dashboard
 
 __all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]

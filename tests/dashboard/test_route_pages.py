@@ -9,9 +9,9 @@ from core.model import ContainerSpec, Service, ServiceSpec, TaskSpec
 from core.model.routes import Route
 from core.settings.routes import route_labels
 from manager.routing.settings import change_router
+from tests.dashboard.dashboards import Dashboard
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
-from tests.support.servers.dashboards import Dashboard
 
 __all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]

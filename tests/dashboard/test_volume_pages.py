@@ -10,11 +10,11 @@ from axe_playwright_python.base import AXE_SCRIPT
 from playwright.async_api import Browser, Page, expect
 
 from core.model import CopyKind, NodeState, VolumeAction, VolumeCopy
+from tests.dashboard.dashboards import Dashboard, run_dashboard
 from tests.dashboard.test_pages import CHECKS_OF_COLORS, EVERY_CHECK, MARKUP, open_without_reload
 from tests.support.memory.volume_agents import MIB, run_database
 from tests.support.memory.volume_cluster import mount
 from tests.support.servers.browser import start_browser, visit
-from tests.support.servers.dashboards import Dashboard, run_dashboard
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
 

@@ -8,6 +8,7 @@ from playwright.async_api import Page, expect
 from core.clock import SECOND
 from core.model import LogLine
 from core.model.autoscale import AutoscaleStatus, Load
+from tests.dashboard.dashboards import Dashboard
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
 from tests.support.memory.memory_workloads import (
@@ -18,7 +19,6 @@ from tests.support.memory.memory_workloads import (
     end_run,
     named,
 )
-from tests.support.servers.dashboards import Dashboard
 
 __all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]

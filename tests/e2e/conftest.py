@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.e2e.shared_cluster import SharedCluster
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.shared_cluster import SharedCluster
 
 
 @pytest.fixture(scope="session")

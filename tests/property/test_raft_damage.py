@@ -31,7 +31,7 @@ from raft.storage.frame import MAX_FRAME, Damaged, Torn, frame, read_frames
 from raft.storage.header import new_header, place
 from raft.storage.keys import load_keys
 from raft.storage.seal import DataKey, DecryptionError
-from tests.support.data.wire import messages
+from tests.property.wire import messages
 from tests.support.raft.lone_member import LoneMember, load
 
 pytestmark = pytest.mark.slow

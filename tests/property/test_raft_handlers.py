@@ -17,7 +17,7 @@ from core.ids import new_id
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from proto import raft_pb2 as pb
-from tests.support.data.wire import messages
+from tests.property.wire import messages
 from tests.support.raft.managers import Cluster, cluster
 from tests.support.refusals import FORGOTTEN
 from tests.support.waiting import TIMEOUT

@@ -21,7 +21,7 @@ from raft.membership import Change, Peer
 from raft.messages import Entry, Message
 from raft.storage import state as storage
 from raft.storage.snapshot import check_state
-from tests.support.data.wire import messages
+from tests.property.wire import messages
 
 CLUSTER, NODE, OTHER, THIRD, STRANGER = (new_id() for _ in range(5))
 TIMING = Timing()

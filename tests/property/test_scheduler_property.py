@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from core.model import Availability, GenericResource, Node, NodeSpec, NodeState, Plugin, Task, TaskState
 from manager.state.store import Event, EventKind
-from tests.support.memory.naive_scheduler import FAULTY_AFTER, NaiveScheduler
+from tests.property.naive_scheduler import FAULTY_AFTER, NaiveScheduler
 from tests.support.memory.scheduling import Scheduling, waiting_task
 from tests.support.memory.stage import make_node
 

@@ -15,7 +15,7 @@ from pyswarm.client.compose.load import load
 from pyswarm.client.compose.merge import merged
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.compose.readings import Readings
-from tests.api.stack_forms import FORMS
+from tests.api.stacks.forms import FORMS
 from tests.unit.client.compose.test_errors import convert
 
 PLACE = Place("stack.yml", 1)

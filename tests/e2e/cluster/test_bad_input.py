@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from raft.storage.frame import frame
+from tests.e2e.cluster.service_writer import ServiceWriter
 from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.lab.service_writer import ServiceWriter
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]

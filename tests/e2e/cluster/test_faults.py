@@ -14,9 +14,9 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.e2e.cluster.service_writer import ServiceWriter
+from tests.e2e.cluster.slow_link import slow_link
 from tests.support.lab.cluster import Cluster, ignoring_errors
-from tests.support.lab.service_writer import ServiceWriter
-from tests.support.lab.slow_link import slow_link
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]

@@ -5,8 +5,8 @@ CA_02 refers to docs/swarm-behaviour.md.
 
 import pytest
 
+from tests.e2e.shared_cluster import SharedCluster
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.shared_cluster import SharedCluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

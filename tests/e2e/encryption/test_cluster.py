@@ -20,7 +20,7 @@ from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.containers import ECHO, SERVER, Container, Talk, containers
-from tests.support.lab.encrypted_cluster import captured, stream
+from tests.support.lab.encrypted_traffic import captured, stream
 from tests.support.lab.encryption import MARKER, userspace_wireguard
 from tests.support.lab.routes import create_backend, curl, wait_for_status
 from tests.support.waiting import wait_for

@@ -14,7 +14,7 @@ from core.ports import DATA_PATH_PORT
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import SERVER, Container, containers
-from tests.support.lab.encrypted_cluster import address_of, captured, in_container, on_host, stream
+from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host, stream
 from tests.support.lab.encryption import MARKER, arrives, userspace_wireguard, vxlan_frame
 from tests.support.system.namespaces import udp_client, udp_server
 from tests.support.waiting import wait_for

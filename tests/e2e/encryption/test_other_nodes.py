@@ -9,7 +9,7 @@ from core.model.tunnels import PORT, USERSPACE
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.containers import SERVER, containers
-from tests.support.lab.encrypted_cluster import captured
+from tests.support.lab.encrypted_traffic import captured
 from tests.support.lab.encryption import userspace_wireguard
 from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for

@@ -10,8 +10,8 @@ import pytest
 
 from core.ports import PUSH_PORTS
 from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
-from tests.support.lab.lab_shop import Shop
 from tests.support.lab.newer_engine import use_containerd_store
+from tests.support.lab.shop import Shop
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 LARGE = 8_000_000

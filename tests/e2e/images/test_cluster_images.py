@@ -9,7 +9,7 @@ import pytest
 from core.docker.images import engine_name
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab.cluster import Cluster, end
-from tests.support.lab.lab_images import blob_file, engine_images, layer_of, push, run_service, runnable
+from tests.support.lab.stored_images import blob_file, engine_images, layer_of, push, run_service, runnable
 from tests.support.servers.engine_api import EngineApi
 from tests.support.servers.registry import ADDRESS, credentials, push_busybox, registry_command
 from tests.support.waiting import wait_for

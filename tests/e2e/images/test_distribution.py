@@ -13,7 +13,8 @@ from core.docker.images import engine_name
 from core.ports import IMAGE_PORTS
 from tests.support.data.pushes import build_from, build_of
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts, port_in_use
-from tests.support.lab.lab_images import (
+from tests.support.lab.newer_engine import use_containerd_store
+from tests.support.lab.stored_images import (
     BUSYBOX,
     blob_file,
     blobs_folder,
@@ -25,7 +26,6 @@ from tests.support.lab.lab_images import (
     run_service,
     runnable,
 )
-from tests.support.lab.newer_engine import use_containerd_store
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

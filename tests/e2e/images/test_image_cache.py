@@ -16,8 +16,8 @@ import pytest
 from core.docker.image_cache import ORIGIN
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab.cluster import Cluster, accepts, end, new_hosts
-from tests.support.lab.lab_images import BUSYBOX, engine_images, layer_of
 from tests.support.lab.newer_engine import use_containerd_store
+from tests.support.lab.stored_images import BUSYBOX, engine_images, layer_of
 from tests.support.servers.engine_api import EngineApi
 from tests.support.servers.registry import credentials, registry_command
 from tests.support.waiting import wait_for

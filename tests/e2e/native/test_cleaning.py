@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.native.registry_files import layer, loopback_registry
 from tests.support.servers.registry import credentials
-from tests.support.servers.registry_files import layer, loopback_registry
 from worker.executor.native.images import cleaning
 from worker.executor.native.images.podman import podman_command
 from worker.executor.native.images.store import NativeImages

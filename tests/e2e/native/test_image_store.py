@@ -9,14 +9,14 @@ import pytest
 from core.docker.image_archive import read_archive
 from pyswarm.client.deployment.build_or_pull import Lookup, lookup_for
 from pyswarm.client.errors import ApiError
-from tests.support.servers.registry import credentials
-from tests.support.servers.registry_files import (
+from tests.e2e.native.registry_files import (
     ARCHITECTURE,
     OTHER_ARCHITECTURE,
     RegistryFiles,
     layer,
     loopback_registry,
 )
+from tests.support.servers.registry import credentials
 from worker.executor.containers import NoImage
 from worker.executor.native.images.registries import look_up
 from worker.executor.native.images.store import NativeImages

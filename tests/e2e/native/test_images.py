@@ -20,12 +20,12 @@ from pyswarm.client.deployment.images import pin_image
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.init import ENGINE_SOCKET
+from tests.e2e.native.registry_files import ARCHITECTURE, OTHER_ARCHITECTURE, RegistryFiles, layer, member
 from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, end, new_hosts
-from tests.support.lab.lab_images import BUSYBOX, push, runnable
 from tests.support.lab.native_hosts import ended, outcome
+from tests.support.lab.stored_images import BUSYBOX, push, runnable
 from tests.support.servers.pebble import server_certificate
 from tests.support.servers.registry import ADDRESS, PASSWORD, USER, credentials, registry_command
-from tests.support.servers.registry_files import ARCHITECTURE, OTHER_ARCHITECTURE, RegistryFiles, layer, member
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

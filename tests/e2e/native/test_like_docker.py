@@ -28,10 +28,10 @@ from core.model import (
     TmpfsOptions,
     Ulimit,
 )
+from tests.e2e.native.bare_runtime import HOSTNAME, RUNTIMES, busybox_with, make_bundle, run_bundle
 from tests.support.data.oci_configs import task_with
 from tests.support.lab.newer_engine import debian_13_engine
 from tests.support.servers.engine import OTHER_ENGINE, PrivateEngine
-from tests.support.system.bare_runtime import HOSTNAME, RUNTIMES, busybox_with, make_bundle, run_bundle
 from worker.executor.docker.config import container_config
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

@@ -18,7 +18,7 @@ from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.hardened import REAL_SERVERS
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, ECHO, SERVER, Container, Talk, python, task_containers
-from tests.support.lab.encrypted_cluster import address_of, captured, in_container, on_host
+from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host
 from tests.support.lab.encryption import MARKER, userspace_wireguard
 from tests.support.lab.name_lookups import ASK, SERVE, Question, name_server, replies
 from tests.support.lab.routes import create_backend, wait_for_status

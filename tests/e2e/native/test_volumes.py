@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev import Host
+from tests.e2e.native.registry_files import layer, member
 from tests.support.data.file_trees import describe, fill
 from tests.support.data.pushes import build_of
 from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.lab.lab_images import BUSYBOX, push
 from tests.support.lab.moves import catch, data_folder, inspect
 from tests.support.lab.native_hosts import create, ended, outcome
+from tests.support.lab.stored_images import BUSYBOX, push
 from tests.support.lab.volumes import node_of, replacing_task, volumes, wait_for_state
-from tests.support.servers.registry_files import layer, member
 from tests.support.servers.repositories import CREDENTIALS
 from tests.support.waiting import wait_for
 

@@ -7,12 +7,12 @@ import shutil
 
 import pytest
 
+from tests.e2e.native.registry_files import RegistryFiles, layer, member
 from tests.support.lab.cluster import SLOW_HEARTBEAT, fetch
 from tests.support.lab.images import EXAMPLES
-from tests.support.lab.lab_images import BUSYBOX
+from tests.support.lab.stored_images import BUSYBOX
 from tests.support.servers.engine import engine
 from tests.support.servers.registry import ADDRESS, PASSWORD, USER, registry_command
-from tests.support.servers.registry_files import RegistryFiles, layer, member
 from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import laptop, machines
 from tests.support.waiting import wait_for

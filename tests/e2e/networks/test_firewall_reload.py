@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from pyswarm.daemon.launch import LOG
+from tests.e2e.networks.firewall_host import SOON
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, accepts, fetch, new_hosts
-from tests.support.system.firewall_host import SOON
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]

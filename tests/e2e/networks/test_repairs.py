@@ -11,7 +11,7 @@ import pytest
 
 from core.model import NetworkService
 from pyswarm.daemon.node.repairs import PAUSE
-from tests.support.system.firewall_host import (
+from tests.e2e.networks.firewall_host import (
     BACK,
     FORWARDED,
     FRONT,

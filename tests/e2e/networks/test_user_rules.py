@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from ingress.kernel.ports import remove_from_kernel
-from tests.support.system.firewall_host import (
+from tests.e2e.networks.firewall_host import (
     BACK,
     CLIENT,
     FORWARDED,

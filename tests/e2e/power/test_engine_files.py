@@ -8,8 +8,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.host import OTHER_ENGINE
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.lab.damaged_images import (
+from tests.e2e.power.damaged_images import (
     DISK,
     check_cut_in_a_pull,
     check_image,
@@ -18,9 +17,10 @@ from tests.support.lab.damaged_images import (
     saved,
     suspend_daemon,
 )
-from tests.support.lab.lab_images import push, runnable
+from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.moves import catch
 from tests.support.lab.newer_engine import debian_13_engine, use_containerd_store
+from tests.support.lab.stored_images import push, runnable
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

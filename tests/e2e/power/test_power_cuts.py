@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from pyswarm.tools.dev import Host, LabError, disk
+from tests.e2e.power.damaged_images import DISK, check_cut_in_a_pull
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.lab.damaged_images import DISK, check_cut_in_a_pull
 
 pytestmark = pytest.mark.lab
 

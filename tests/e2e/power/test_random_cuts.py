@@ -18,9 +18,9 @@ import pytest
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host
+from tests.e2e.power.power_shop import HOST, VOLUME, Ledger, Shop, visit
 from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.moves import catch, inspect
-from tests.support.lab.power_shop import HOST, VOLUME, Ledger, Shop, visit
 from tests.support.servers.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import wait_for
 

@@ -15,10 +15,10 @@ import pytest
 
 from core.clock import MILLISECOND, SECOND
 from pyswarm.tools.dev.network import Direction
-from tests.support.raft.member_process import Process, Refused
-from tests.support.raft.raft_member import unpacked
-from tests.support.raft.raft_processes import TIMING, World, processes
-from tests.support.raft.raft_writers import WRITERS, agreed_log, check_read, has_expected_message, writing
+from tests.e2e.raft.member_process import Process, Refused
+from tests.e2e.raft.raft_member import unpacked
+from tests.e2e.raft.raft_processes import TIMING, World, processes
+from tests.e2e.raft.raft_writers import WRITERS, agreed_log, check_read, has_expected_message, writing
 from tests.support.system.standstill import Standstill
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.raft.member_process import Process
-from tests.support.raft.raft_processes import World, processes
-from tests.support.raft.raft_writers import Writers, writing
+from tests.e2e.raft.member_process import Process
+from tests.e2e.raft.raft_processes import World, processes
+from tests.e2e.raft.raft_writers import Writers, writing
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
 FULL = r"cannot write {raft}/\S+: No space left on device\. To protect acknowledged data, this manager stops; .*"

@@ -12,10 +12,10 @@ from random import Random
 
 import pytest
 
+from tests.e2e.raft.member_process import Process
+from tests.e2e.raft.raft_processes import TIMING, World, processes
+from tests.e2e.raft.raft_writers import Writers, lost, writing
 from tests.support.raft.disks import DEATHS, UNSYNCED, Platter, lose_power
-from tests.support.raft.member_process import Process
-from tests.support.raft.raft_processes import TIMING, World, processes
-from tests.support.raft.raft_writers import Writers, lost, writing
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 KILLS = int(os.environ.get("RAFT_KILLS", "10"))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.lab_shop import SERVE, Shop, safe_cluster, web, with_migration
+from tests.support.lab.shop import SERVE, Shop, safe_cluster, web, with_migration
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.lab_shop import Shop, safe_cluster, script, web, with_migration
+from tests.support.lab.shop import Shop, safe_cluster, script, web, with_migration
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 

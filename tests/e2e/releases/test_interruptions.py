@@ -11,7 +11,7 @@ import pytest
 from core.settings.releases import ACTIVE
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.lab.cluster import Cluster, ignoring_errors
-from tests.support.lab.lab_shop import SERVE, Shop, safe_cluster, script, web, with_migration
+from tests.support.lab.shop import SERVE, Shop, safe_cluster, script, web, with_migration
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.cluster import fetch, ignoring_errors, new_hosts
-from tests.support.lab.lab_shop import SERVE, Shop, script, web, with_migration
+from tests.support.lab.shop import SERVE, Shop, script, web, with_migration
 from tests.support.servers.versions import RELEASE_0_3, unpack
 from tests.support.waiting import wait_for
 

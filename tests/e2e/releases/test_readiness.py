@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.images import build_images, load_images
-from tests.support.lab.lab_shop import SERVE, Shop, safe_cluster, script, steady_requests, web
+from tests.support.lab.shop import SERVE, Shop, safe_cluster, script, steady_requests, web
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

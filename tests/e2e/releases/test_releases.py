@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.lab_shop import SERVE, Shop, steady_requests, web, with_migration
+from tests.support.lab.shop import SERVE, Shop, steady_requests, web, with_migration
 
 pytestmark = pytest.mark.lab
 PORT = 8650

@@ -8,9 +8,9 @@ import pytest
 
 from core.settings.routes import ROUTER_NAME
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.lab.lab_images import engine_images
 from tests.support.lab.route_load import route_load
 from tests.support.lab.routes import backend_flags, compose_backend, create_backend, wait_for_status
+from tests.support.lab.stored_images import engine_images
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]

@@ -3,8 +3,8 @@
 import pytest
 
 from pyswarm.tools.dev import OWN_FOLDER
+from tests.e2e.stacks.path_stacks import PROJECT, places, stack, write_project
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.path_stacks import PROJECT, places, stack, write_project
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.stacks.path_stacks import PROJECT, places, stack, write_project
 from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
-from tests.support.lab.path_stacks import PROJECT, places, stack, write_project
 from tests.support.servers.versions import PROJECT as SOURCE
 from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
-from tests.support.lab.lab_images import layer_of, push, runnable
 from tests.support.lab.routes import compose_backend, wait_for_status
+from tests.support.lab.stored_images import layer_of, push, runnable
 from tests.support.lab.volumes import volumes
 from tests.support.servers.versions import RELEASE_0_3, unpack
 from tests.support.waiting import wait_for

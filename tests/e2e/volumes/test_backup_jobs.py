@@ -9,10 +9,10 @@ import pytest
 from core.model import CopyKind, TaskState
 from core.model.volumes import INCOMING, STANDBY
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE
-from tests.support.servers.backup_node import BackupNode, backup_node_on, is_of_one_moment
+from tests.e2e.volumes.backup_node import BackupNode, backup_node_on, is_of_one_moment
+from tests.e2e.volumes.volume_node import task_on
 from tests.support.servers.engine import engine
 from tests.support.servers.repositories import start_restic
-from tests.support.servers.volume_node import task_on
 from tests.support.waiting import eventually
 from worker.volumes import mirror
 from worker.volumes.interfaces import VolumeError

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.lab.backup_cluster import (
+from tests.support.lab.backups import (
     VOLUME,
     backed_up_database,
     check_failure_is_shown,

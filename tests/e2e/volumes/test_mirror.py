@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from core.settings.volumes import BACKUP_MODE
+from tests.e2e.volumes.backup_node import backup_node_on, is_of_one_moment
 from tests.support.data.file_trees import mounted
-from tests.support.servers.backup_node import backup_node_on, is_of_one_moment
 from tests.support.servers.engine import PrivateEngine
 from worker.volumes import local_copy
 from worker.volumes.interfaces import VolumeError

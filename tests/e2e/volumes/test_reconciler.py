@@ -22,8 +22,8 @@ from core.model import (
     VolumeJobStatus,
 )
 from core.model.volumes import INCOMING, STANDBY
+from tests.e2e.volumes.volume_node import task_on, volume_node_on
 from tests.support.servers.engine import PrivateEngine, engine
-from tests.support.servers.volume_node import task_on, volume_node_on
 from tests.support.waiting import eventually
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import KEEP_TIME

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from tests.e2e.workloads.cpu_load import at_fixed_rate, compose_cpu_server, cpu_load
 from tests.support.lab.cluster import SERVE, Cluster, ignoring_errors, new_hosts
-from tests.support.lab.cpu_load import at_fixed_rate, compose_cpu_server, cpu_load
 from tests.support.lab.routes import curl, wait_for_status
 from tests.support.waiting import wait_for
 

@@ -13,9 +13,9 @@ import psutil
 import pytest
 
 from tests.support.lab.cluster import PYSWARM, SILENCE, SLOW_HEARTBEAT, Cluster, end, fetch, ignoring_errors, new_hosts
-from tests.support.lab.lab_images import layer_of, push, runnable
 from tests.support.lab.load import load_on
 from tests.support.lab.native_hosts import leftovers
+from tests.support.lab.stored_images import layer_of, push, runnable
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]

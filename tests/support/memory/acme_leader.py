@@ -24,24 +24,22 @@ from core.model import (
     TaskStatus,
 )
 from core.model.certificates import ACME
-from manager.control import Control
 from manager.routing.certificates.acme.issuer import AcmeIssuer
 from manager.routing.certificates.issuer import Issued, IssueError
 from manager.routing.settings import change_router, router_of
 from manager.server.leader import LeaderLoop
 from manager.state.store import Transaction
 from manager.workloads.jobs import JobOrchestrator
-from tests.support.memory.one_manager import OneManager
+from tests.support.memory.control_world import ControlWorld
 from tests.support.ports import free_port
 from tests.support.servers.pebble import Pebble
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
 
 
-class AcmeLeader(OneManager):
+class AcmeLeader(ControlWorld):
     def __init__(self, pebble: Pebble, port: int) -> None:
-        self.clock = WallClock()
-        super().__init__(self.clock)
+        super().__init__(WallClock())
         self.pebble = pebble
         self.port = port
         self.pending_routes: set[str] = set()
@@ -49,16 +47,6 @@ class AcmeLeader(OneManager):
         self.on_validation: Callable[[], Awaitable[object]] | None = None
         """Called before the router responds to the authority."""
         self._output: dict[str, bytes] = {}
-        self.control = Control(
-            self.store,
-            self.replicator,
-            self.clock,
-            read_barrier=self.consensus.read_barrier,
-            members=self.consensus.members,
-            logs=self._logs,
-            is_suspect=lambda _: False,
-            invite=lambda *_: None,
-        )
         self.replace_leader()
 
     def replace_leader(self) -> None:

@@ -1,8 +1,9 @@
-"""The control API of a leader, with a store in memory."""
+"""A `OneManager` with the control API. No controller runs."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import replace
 
+from core.clock import Clock
 from core.model import (
     ContainerSpec,
     EndpointSpec,
@@ -25,17 +26,14 @@ from core.model import (
 )
 from manager.control import Control
 from manager.queries.tasks import iteration_of
-from manager.state.store import Transaction
 from raft import Member
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.one_manager import OneManager
 
 
-class ControlWorld:
-    def __init__(self) -> None:
-        self.clock = ManualClock()
-        self.manager = OneManager(self.clock)
-        self.store = self.manager.store
+class ControlWorld(OneManager):
+    def __init__(self, clock: Clock | None = None) -> None:
+        super().__init__(clock or ManualClock())
         self.members: list[Member] = []
         self.suspects: set[str] = set()
         self.barriers = 0
@@ -45,7 +43,7 @@ class ControlWorld:
         self.lines: list[LogLine] = []
         self.control = Control(
             self.store,
-            self.manager.replicator,
+            self.replicator,
             self.clock,
             read_barrier=lambda: self.read_barrier(),
             members=lambda: self.members,
@@ -57,7 +55,7 @@ class ControlWorld:
     async def create(self, name: str = "web", request: bytes = b"", **fields: object) -> Service:
         return await self.control.create_service(make_spec(name, **fields), request or name.encode())
 
-    async def change(self, service: Service, **fields: object) -> Service:
+    async def change_service(self, service: Service, **fields: object) -> Service:
         current = await self.control.get_service(service.id)
         return await self.control.update_service(service.id, current.meta.version, replace(current.spec, **fields))
 
@@ -70,10 +68,10 @@ class ControlWorld:
             description=NodeDescription(hostname=f"host-{name}", engine_labels={"disk": "ssd"}),
             status=NodeStatus(state),
         )
-        await self.manager.replicator.update(lambda tx: tx.create(node))
+        await self.change(lambda tx: tx.create(node))
         if role is Role.MANAGER:
             self.members.append(Member(name, f"{name}:2377", reachable=True, leader=not self.members))
-        return self.manager.node(name)
+        return self.node(name)
 
     async def add_task(
         self,
@@ -96,10 +94,7 @@ class ControlWorld:
             desired_state=desired,
             job_iteration=iteration_of(service),
         )
-        await self.manager.replicator.update(lambda tx: tx.create(task))
-
-    async def write(self, decide: Callable[[Transaction], None]) -> None:
-        await self.manager.replicator.update(decide)
+        await self.change(lambda tx: tx.create(task))
 
     def unreachable(self, node_id: str) -> None:
         self.members = [replace(member, reachable=member.node_id != node_id) for member in self.members]

@@ -34,7 +34,7 @@ async def put(world: ControlWorld, name: str, **fields: object) -> Node:
         description=NodeDescription(**description),
         **{"status": NodeStatus(NodeState.READY), **fields},
     )
-    await world.write(lambda tx: tx.create(node))
+    await world.change(lambda tx: tx.create(node))
     return node
 
 

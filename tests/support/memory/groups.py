@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from core.model import Service, ServiceSpec, TaskState, UpdateState
+from core.model import ServiceSpec, TaskState, UpdateState
 from core.settings.sidecars import SHARES, SIDECAR_OF
 from manager.orchestrator.update_status import state_of
 from manager.queries.tasks import is_live
@@ -42,9 +42,6 @@ class GroupCluster(SmallCluster):
         running = [task for task in self.store.tasks() if is_live(task) and task.status.state is TaskState.RUNNING]
         proxied = {task.main.id for task in running if task.main and task.service_name == "proxy"}
         return len({task.slot or task.node_id for task in running if task.id in proxied})
-
-    def named(self, name: str) -> Service:
-        return self.store.service_by_name(name)
 
     def state(self, name: str) -> UpdateState:
         return state_of(self.named(name))

@@ -58,11 +58,11 @@ class OneManager:
         self.store = Store()
         self.consensus = LoneConsensus(self.store)
         self.replicator = Replicator(self.store, self.consensus, clock)
-        self._clock = clock
+        self.clock = clock
 
     async def create_cluster(self) -> Cluster:
         """Create the cluster object, as `pyswarm init` does."""
-        made = new_cluster(self._clock.now(), new_id)
+        made = new_cluster(self.clock.now(), new_id)
         await self.replicator.update(lambda tx: tx.create(made))
         return self.cluster
 

@@ -55,10 +55,10 @@ class RouteWorld(ControlWorld):
             await self.edit(Task, task_id, status=status, addresses=(NetworkAddress("ingress", "10.0.0.9/16"),))
 
     async def add(self, *items: StoreObject) -> None:
-        await self.write(lambda tx: [tx.create(item) for item in items])
+        await self.change(lambda tx: [tx.create(item) for item in items])
 
     async def edit(self, kind: Any, item_id: str, **fields: object) -> None:
-        await self.write(lambda tx: tx.update(replace(tx.get(kind, item_id), **fields)))
+        await self.change(lambda tx: tx.update(replace(tx.get(kind, item_id), **fields)))
 
     async def add_service(self, name: str, *routes: Route) -> None:
         self.clock.advance(SECOND)
@@ -71,5 +71,5 @@ class RouteWorld(ControlWorld):
         """Add a certificate that is valid for 90 more days, or replace its `fields`."""
         now, old = self.clock.now(), self.store.named(Certificate, host)
         valid = {"chain": b"chain", "names": (host,), "not_before": now, "not_after": now + 90 * DAY}
-        await self.write(lambda tx: old and tx.delete(Certificate, old.id))
+        await self.change(lambda tx: old and tx.delete(Certificate, old.id))
         await self.add(Certificate(new_id(), spec=CertificateSpec(host, issuer="acme"), **valid | fields))

@@ -59,8 +59,7 @@ class RouterCluster(SmallCluster):
         self.settle()
 
     def change_node(self, node_id: str, **values: Any) -> None:
-        self.put_node(replace(self.node(node_id), **values))
-        self.settle()
+        super().change_node(node_id, **values)
         self.run_agents()
 
 

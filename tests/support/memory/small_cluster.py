@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from enum import Enum
 from itertools import count
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from core.clock import SECOND
 from core.model import (
@@ -17,6 +17,7 @@ from core.model import (
     ContainerSpec,
     ContainerStatus,
     Node,
+    NodeState,
     RestartPolicy,
     Service,
     ServiceMode,
@@ -143,6 +144,13 @@ class SmallCluster:
             self.write(lambda tx: tx.update(replace(node, meta=known.meta)))
         return self.node(node.id)
 
+    def change_node(self, node_id: str, **fields: Any) -> None:
+        self.put_node(replace(self.node(node_id), **fields))
+        self.settle()
+
+    def set_state(self, node_id: str, state: NodeState) -> None:
+        self.change_node(node_id, status=replace(self.node(node_id).status, state=state))
+
     def create(self, spec: ServiceSpec) -> Service:
         service_id = f"service-{self.new_id()}"
         self.write(lambda tx: services.create_service(tx, service_id, spec, self.now))
@@ -217,6 +225,9 @@ class SmallCluster:
         found = self.store.service(service_id)
         assert found is not None
         return found
+
+    def named(self, name: str) -> Service | None:
+        return self.store.service_by_name(name)
 
     def task(self, task_id: str) -> Task:
         found = self.store.task(task_id)

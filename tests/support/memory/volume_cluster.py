@@ -84,13 +84,6 @@ class VolumeCluster(SmallCluster):
     def report_volumes(self, node_id: str, **fields) -> None:
         self.change_node(node_id, volumes=replace(self.node(node_id).volumes, **fields))
 
-    def change_node(self, node_id: str, **fields) -> None:
-        self.put_node(replace(self.node(node_id), **fields))
-        self.settle()
-
-    def set_state(self, node_id: str, state: NodeState) -> None:
-        self.change_node(node_id, status=replace(self.node(node_id).status, state=state))
-
     def set_availability(self, node_id: str, availability: Availability, **labels) -> None:
         self.change_node(node_id, spec=replace(self.node(node_id).spec, availability=availability, **labels))
 

@@ -1,4 +1,4 @@
-"""A server for tasks that uses CPU time on request. `tests/support/lab/cpu_load.py` starts it.
+"""A server for tasks that uses CPU time on request. `tests/e2e/workloads/cpu_load.py` starts it.
 
 A client sends a number of seconds, and the server closes the connection once it has used that much CPU time. With the
 variable `BUSY_START`, the server first uses half a CPU for this number of seconds.

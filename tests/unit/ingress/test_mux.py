@@ -10,7 +10,7 @@ from ingress.relay.frames import DATA, FIN, GOAWAY, OPEN, RESET, WINDOW, header,
 from ingress.relay.leg import join
 from ingress.relay.mux import BATCH, HANDSHAKE_LIMIT, MAX_BATCH, MAX_STREAMS, Mux
 from ingress.relay.stream import Stream
-from tests.support.fakes.mux import BUDGET, Collector, Pair, StillLoop
+from tests.unit.ingress.mux import BUDGET, Collector, Pair, StillLoop
 
 
 class Cluster(Pair):

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.support.memory.control_world import ControlWorld
-from tests.support.memory.routed_cluster import Cluster, made_cluster
+from tests.unit.manager.control.routed_cluster import Cluster, made_cluster
 
 
 @pytest.fixture

@@ -63,7 +63,7 @@ def test_advice_about_volumes_works(fields: dict) -> None:
 
 async def test_labels_are_refused_while_a_manager_would_ignore_them() -> None:
     world = ControlWorld()
-    await world.write(lambda tx: tx.create(Cluster("cluster", level=4)))
+    await world.change(lambda tx: tx.create(Cluster("cluster", level=4)))
     with pytest.raises(FailedPrecondition, match=r"label pyswarm\.autoscale cannot be stored"):
         await world.create(labels=LABELS)
 
@@ -79,7 +79,9 @@ async def test_only_a_request_that_changes_nothing_but_the_number_gets_the_warni
 
     async def warnings(**fields: object) -> list[str]:
         before = await world.control.get_service(service.id)
-        return list(autoscale_warnings(replace(before.spec, **fields), before, await world.change(before, **fields)))
+        return list(
+            autoscale_warnings(replace(before.spec, **fields), before, await world.change_service(before, **fields))
+        )
 
     assert await warnings(replicas=7) == [
         "service web is autoscaled, so it has 4 replicas and not 7. For a fixed number, set the label "

@@ -18,7 +18,7 @@ from tests.support.memory.control_world import ControlWorld
 @pytest.fixture
 async def world() -> ControlWorld:
     made = ControlWorld()
-    await made.manager.create_cluster()
+    await made.create_cluster()
     return made
 
 
@@ -29,7 +29,7 @@ async def test_answers_do_not_contain_the_root_key(world: ControlWorld):
     assert cluster.root_ca.worker_token
     updated = await world.control.update_cluster(cluster.meta.version, cluster.spec)
     assert updated.root_ca.key == b""
-    assert world.manager.cluster.root_ca.key
+    assert world.cluster.root_ca.key
 
 
 async def test_worker_and_manager_tokens_are_rotated_separately(world: ControlWorld):
@@ -85,7 +85,7 @@ async def test_CA_06_rotation_uses_a_generated_or_a_given_root(world: ControlWor
         response = await world.control.update_cluster(cluster.meta.version, spec, rotations)
         assert response.root_ca.key == b""
         assert response.root_ca.rotation is None or response.root_ca.rotation.key == b""
-        return world.manager.cluster.root_ca
+        return world.cluster.root_ca
 
     before = await change()
     assert before.rotation is None
@@ -101,7 +101,7 @@ async def test_CA_06_rotation_uses_a_generated_or_a_given_root(world: ControlWor
     assert (await change(Rotations(root_cert=cert, root_key=key))).rotation == given
     with pytest.raises(FailedPrecondition, match="is the cluster's present one"):
         await change(Rotations(root_cert=before.cert, root_key=before.key))
-    assert world.manager.cluster.root_ca.rotation == given
+    assert world.cluster.root_ca.rotation == given
 
 
 async def test_root_certificate_and_key_must_be_given_together(world: ControlWorld):

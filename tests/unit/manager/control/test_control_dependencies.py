@@ -19,7 +19,16 @@ from core.model import (
     UpdateState,
 )
 from tests.support.memory.control_world import ControlWorld
-from tests.support.memory.secrets_and_configs import KINDS, UNDER_WAY, create, get, make, refused, set_state, using
+from tests.unit.manager.control.secrets_and_configs import (
+    KINDS,
+    UNDER_WAY,
+    create,
+    get,
+    make,
+    refused,
+    set_state,
+    using,
+)
 
 
 @pytest.fixture
@@ -144,7 +153,7 @@ async def test_API_04_used_secrets_and_configs_cannot_be_removed(world: ControlW
     await world.create("api", task=task)
     await refused(world.control.remove_secret_or_config(kind, item_id), "services: web, api$")
     await world.control.remove_service("api")
-    await world.change(web, task=using())
+    await world.change_service(web, task=using())
     await world.control.remove_secret_or_config(kind, "one")
     await refused(get(world, kind, "one"), "one not found", NotFound)
 
@@ -155,7 +164,7 @@ async def test_secrets_and_configs_needed_for_a_rollback_cannot_be_removed(
 ) -> None:
     item_id = await create(world, kind)
     task = using([(item_id, "one", "one")]) if kind is Secret else using(configs=[(item_id, "one", "one")])
-    web = await world.change(await world.create("web", task=task), task=using())
+    web = await world.change_service(await world.create("web", task=task), task=using())
     for state in UNDER_WAY:
         await set_state(world, web, state)
         await refused(world.control.remove_secret_or_config(kind, "one"), "in use by the following service: web$")
@@ -167,9 +176,9 @@ async def test_secret_cannot_be_removed_until_an_update_has_replaced_its_tasks(w
     item_id = await create(world)
     web = await world.create("web", task=using([(item_id, "one", "one")]))
     await world.add_task("1", web)
-    await world.change(web, task=using())
+    await world.change_service(web, task=using())
     await refused(world.control.remove_secret_or_config(Secret, "one"), "in use by the following service: web$")
-    await world.write(lambda tx: tx.delete(Task, "1"))
+    await world.change(lambda tx: tx.delete(Task, "1"))
     await world.control.remove_secret_or_config(Secret, "one")
 
 
@@ -179,13 +188,13 @@ async def test_secret_of_a_jobs_previous_spec_can_be_removed(world: ControlWorld
         "job", mode=ServiceMode.REPLICATED_JOB, replicas=None, task=using([(item_id, "one", "one")])
     )
     await world.add_task("1", job)
-    await world.change(job, task=using())
+    await world.change_service(job, task=using())
     await world.control.remove_secret_or_config(Secret, "one")
 
 
 async def test_rollback_to_a_removed_secret_is_refused(world: ControlWorld) -> None:
     web = await world.create("web", task=using([(await create(world), "one", "one")]))
-    changed = await world.change(web, task=using())
+    changed = await world.change_service(web, task=using())
     await world.control.remove_secret_or_config(Secret, "one")
     await refused(world.control.rollback_service(web.id, changed.meta.version), "secret not found: one")
 
@@ -202,7 +211,7 @@ async def test_API_04_invalid_references_are_refused(world: ControlWorld) -> Non
     ):
         await refused(world.create("web", task=task), words)
     web = await world.create("web", task=using([(item_id, "one", "one")]))
-    await refused(world.change(web, task=using([("nosuch", "one", "one")])), "^secret not found: one$")
+    await refused(world.change_service(web, task=using([("nosuch", "one", "one")])), "^secret not found: one$")
 
 
 async def test_API_04_conflicting_targets_are_refused(world: ControlWorld) -> None:

@@ -203,7 +203,7 @@ async def test_explanation_names_the_task_that_uses_a_host_port(world: ControlWo
 async def test_explanation_names_missing_network_features(
     world: ControlWorld, node: dict[str, object], expected: list[str]
 ) -> None:
-    await world.write(lambda tx: tx.create(Network(id="n", spec=NetworkSpec(name="n", options={"encrypted": ""}))))
+    await world.change(lambda tx: tx.create(Network(id="n", spec=NetworkSpec(name="n", options={"encrypted": ""}))))
     await put(world, "vm", **node)
     await create(world, networks=(NetworkReference("n"),))
     assert reasons(await world.control.explain_service("web")) == {"vm": expected}
@@ -219,7 +219,7 @@ async def test_explanation_names_nodes_that_cannot_run_a_service_with_an_sctp_po
 
 async def test_explanation_names_a_network_that_a_node_cannot_set_up(world: ControlWorld) -> None:
     for name in ("n", "other"):
-        await world.write(lambda tx, name=name: tx.create(Network(id=name, spec=NetworkSpec(name=name))))
+        await world.change(lambda tx, name=name: tx.create(Network(id=name, spec=NetworkSpec(name=name))))
     errors = (NetworkError("n", "network n: no VXLAN device"), NetworkError("other", "unrelated"))
     await put(world, "vm", network_features=("overlay",), network_errors=errors)
     await create(world, networks=(NetworkReference("n"),))
@@ -249,17 +249,17 @@ async def test_explanation_names_a_network_that_a_node_cannot_set_up(world: Cont
 async def test_explanation_names_nodes_without_the_ingress_network(
     world: ControlWorld, node: dict[str, Any], expected: str
 ) -> None:
-    await world.write(lambda tx: tx.create(Network(id="i", spec=NetworkSpec(name="ingress", ingress=True))))
+    await world.change(lambda tx: tx.create(Network(id="i", spec=NetworkSpec(name="ingress", ingress=True))))
     await put(world, "vm", **node)
     service = await create(world)
-    await world.write(lambda tx: tx.update(replace(service, endpoint=Endpoint((PortConfig(published_port=80),)))))
+    await world.change(lambda tx: tx.update(replace(service, endpoint=Endpoint((PortConfig(published_port=80),)))))
     (verdict,) = (await world.control.explain_service("web")).nodes
     assert verdict.failures == expected
 
 
 async def test_explanation_names_a_network_without_free_addresses(world: ControlWorld) -> None:
     small = NetworkSpec(name="small", subnets=(Subnet("192.168.7.0/29"),))
-    await world.write(lambda tx: tx.create(Network(id="n", spec=small)))
+    await world.change(lambda tx: tx.create(Network(id="n", spec=small)))
     await put(world, "vm", network_features=("overlay",))
     task = TaskSpec(container=ContainerSpec(image="nginx"), networks=(NetworkReference("n"),))
     explanation = await world.control.dry_run_service(make_spec(task=task, replicas=7))

@@ -29,7 +29,7 @@ JOB, GLOBAL_JOB = ServiceMode.REPLICATED_JOB, ServiceMode.GLOBAL_JOB
 @pytest.fixture
 async def world() -> ControlWorld:
     world = ControlWorld()
-    await world.manager.create_cluster()
+    await world.create_cluster()
     return world
 
 
@@ -41,7 +41,7 @@ async def counts(world: ControlWorld) -> TaskCounts:
 async def add(world: ControlWorld, service: Service, slot: int, state: TaskState, **fields: object) -> None:
     task = Task(f"{service.id}-{slot}-{state.name}", service_id=service.id, slot=slot, job_iteration=0)
     made = replace(task, status=TaskStatus(state=state), desired_state=TaskState.COMPLETE)
-    await world.write(lambda tx: tx.create(replace(made, **fields)))
+    await world.change(lambda tx: tx.create(replace(made, **fields)))
 
 
 async def test_JOB_03_every_update_starts_a_new_run_of_a_job(world: ControlWorld) -> None:
@@ -49,9 +49,9 @@ async def test_JOB_03_every_update_starts_a_new_run_of_a_job(world: ControlWorld
     service = await world.create("j", mode=JOB, total_completions=3)
     assert service.job_status == JobStatus(0, begun)
     world.clock.advance(SECOND)
-    same = await world.change(service)
+    same = await world.change_service(service)
     assert same.job_status == JobStatus(1, begun + SECOND)
-    relabelled = await world.change(same, labels={"a": "b"})
+    relabelled = await world.change_service(same, labels={"a": "b"})
     assert relabelled.job_status == JobStatus(2, begun + SECOND)
     back = await world.control.rollback_service(relabelled.id, relabelled.meta.version)
     assert (back.job_status, back.update_status) == (JobStatus(3, begun + SECOND), None)
@@ -60,7 +60,7 @@ async def test_JOB_03_every_update_starts_a_new_run_of_a_job(world: ControlWorld
 
 async def test_replicated_service_has_no_job_status(world: ControlWorld) -> None:
     service = await world.create("web")
-    assert (await world.change(service, replicas=2)).job_status is None
+    assert (await world.change_service(service, replicas=2)).job_status is None
 
 
 async def test_counts_of_a_replicated_job_include_only_its_current_run(world: ControlWorld) -> None:
@@ -96,7 +96,7 @@ async def test_tasks_of_an_earlier_run_are_not_up_to_date(world: ControlWorld) -
     await add(world, service, 1, TaskState.COMPLETE, spec=service.spec.task)
     current = {"_up-to-date": ["true"]}
     assert len(await world.control.list_tasks(current)) == 1
-    await world.change(service)
+    await world.change_service(service)
     assert await world.control.list_tasks(current) == []
 
 

@@ -15,11 +15,11 @@ WEB_TASK = TaskSpec(container=ContainerSpec(image="nginx", labels={"tier": "fron
 @pytest.fixture
 async def world() -> ControlWorld:
     made = ControlWorld()
-    await made.manager.create_cluster()
+    await made.create_cluster()
     for name in ("alpha1", "alpha2", "beta"):
         await made.add_node(name, Role.MANAGER if name == "beta" else Role.WORKER)
-    labelled = replace(made.manager.node("alpha1"), spec=NodeSpec(labels={"zone": "a", "rack": "1"}))
-    await made.write(lambda tx: tx.update(labelled))
+    labelled = replace(made.node("alpha1"), spec=NodeSpec(labels={"zone": "a", "rack": "1"}))
+    await made.change(lambda tx: tx.update(labelled))
     web = await made.create("web", task=WEB_TASK, labels={"com.docker.stack.namespace": "shop", "x": ""})
     agents = await made.create("web-agents", mode=ServiceMode.GLOBAL)
     await made.add_task("task1", web, "alpha1", slot=1)
@@ -102,9 +102,9 @@ async def test_tasks_are_filtered(world: ControlWorld, filters: dict[str, list[s
 
 async def test_tasks_with_an_old_spec_are_not_up_to_date(world: ControlWorld):
     wanted = {"service": ["web"], "_up-to-date": ["true"]}
-    await world.change(service(world, "web"), replicas=5)
+    await world.change_service(service(world, "web"), replicas=5)
     assert len(await world.control.list_tasks(wanted)) == 2
-    await world.change(service(world, "web"), task=TaskSpec(container=ContainerSpec(image="nginx:2")))
+    await world.change_service(service(world, "web"), task=TaskSpec(container=ContainerSpec(image="nginx:2")))
     assert await world.control.list_tasks(wanted) == []
     assert len(await world.control.list_tasks({"service": ["web"], "_up-to-date": ["false"]})) == 2
 
@@ -166,9 +166,9 @@ async def test_ambiguous_and_unknown_references_are_refused(world: ControlWorld)
 
 
 async def test_shared_hostname_is_ambiguous(world: ControlWorld):
-    twin = world.manager.node("alpha2")
+    twin = world.node("alpha2")
     same = replace(twin, description=replace(twin.description, hostname="host-alpha1"))
-    await world.write(lambda tx: tx.update(same))
+    await world.change(lambda tx: tx.update(same))
     with pytest.raises(InvalidArgument, match="ambiguous"):
         await world.control.get_node("host-alpha1")
     assert (await world.control.get_node("alpha1")).id == "alpha1"

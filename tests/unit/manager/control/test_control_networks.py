@@ -123,7 +123,7 @@ async def test_subnet_in_use_is_refused(world: ControlWorld) -> None:
     wide = NetworkSpec("front", subnets=(Subnet("10.0.0.0/16"),))
     await refused(world, wide, InvalidArgument, "Pool overlaps with other one.*: network back has 10.0.1.0/24")
     node = await world.add_node("n")
-    await world.write(lambda tx: tx.update(replace(node, status=replace(node.status, addr="192.168.0.7"))))
+    await world.change(lambda tx: tx.update(replace(node, status=replace(node.status, addr="192.168.0.7"))))
     around_node = NetworkSpec("front", subnets=(Subnet("192.168.0.0/24"),))
     await refused(world, around_node, InvalidArgument, "contains the address 192.168.0.7 of a node")
 
@@ -132,7 +132,7 @@ async def connect_host(world: ControlWorld, *subnets: str, routes: tuple[str, ..
     """Add the node `office`, whose host is connected to the subnets."""
     node = await world.add_node("office")
     description = NodeDescription("office", host_subnets=subnets, host_routes=routes)
-    await world.write(lambda tx: tx.update(replace(node, description=description)))
+    await world.change(lambda tx: tx.update(replace(node, description=description)))
 
 
 async def test_subnet_that_overlaps_with_a_host_is_refused(world: ControlWorld) -> None:
@@ -146,7 +146,7 @@ async def test_node_shows_existing_networks_that_overlap_with_its_host(world: Co
     for name, subnet in (("back", "10.0.1.0/24"), ("ingress", "10.255.0.0/16"), ("front", "10.0.2.0/24")):
         network = await create(world, name, ingress=name == "ingress")
         allocated = replace(network, subnets=(Subnet(subnet),))
-        await world.write(lambda tx, allocated=allocated: tx.update(allocated))
+        await world.change(lambda tx, allocated=allocated: tx.update(allocated))
     await connect_host(world, "10.0.1.0/25", "10.255.7.0/24")
     (listed,) = await world.control.list_nodes({})
     assert listed == await world.control.get_node("office")
@@ -162,7 +162,7 @@ async def test_node_shows_existing_networks_that_overlap_with_its_host(world: Co
 async def test_node_shows_networks_that_overlap_with_a_small_route_of_its_host(world: ControlWorld) -> None:
     for name, subnet in (("back", "10.1.1.0/24"), ("front", "10.2.0.0/24"), ("side", "10.0.255.0/24")):
         allocated = replace(await create(world, name), subnets=(Subnet(subnet),))
-        await world.write(lambda tx, allocated=allocated: tx.update(allocated))
+        await world.change(lambda tx, allocated=allocated: tx.update(allocated))
     await connect_host(world, routes=("10.0.0.0/8", "10.1.0.0/16"))
     (problem,) = (await world.control.get_node("office")).description.network_problems
     assert problem.startswith("network back: its subnet 10.1.1.0/24 overlaps with the host's subnet 10.1.0.0/16")
@@ -179,7 +179,7 @@ async def test_encrypted_network_needs_a_node_that_supports_it(world: ControlWor
     await refused(world, encrypted, FailedPrecondition, "no node of the cluster supports encrypted networks")
     await create(world, "open", options={ENCRYPTED: "false"})
     description = NodeDescription("n", network_features=("overlay", "wireguard"))
-    await world.write(lambda tx: tx.update(replace(node, description=description)))
+    await world.change(lambda tx: tx.update(replace(node, description=description)))
     assert (await world.control.create_network(encrypted, b"1")).spec == encrypted
 
 
@@ -187,7 +187,7 @@ async def test_service_refers_to_networks_by_id(world: ControlWorld) -> None:
     back, front = await create(world, "back"), await create(world, "front")
     service = await world.create("web", task=on("back", front.id[:6]))
     assert service.spec.task == on(back.id, front.id)
-    same = await world.change(service, task=on(back.id, "front"))
+    same = await world.change_service(service, task=on(back.id, "front"))
     assert same.spec_version == service.spec_version
 
 
@@ -210,7 +210,7 @@ async def test_error_for_removing_a_used_network_lists_all_its_users(world: Cont
     await world.create("web", task=on("back"))
     for name in ("box", "db"):
         used = AttachedContainer(name, node_id="w1", name=name, networks=(NetworkReference(back.id),))
-        await world.write(lambda tx, used=used: tx.create(used))
+        await world.change(lambda tx, used=used: tx.create(used))
     users = "service web, container box on node w1, container db on node w1"
     with pytest.raises(FailedPrecondition, match=f"^network back is in use by {users}$"):
         await world.control.remove_network("back")

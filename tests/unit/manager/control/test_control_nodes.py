@@ -18,7 +18,7 @@ DAY = 86_400 * SECOND
 @pytest.fixture
 async def world() -> ControlWorld:
     made = ControlWorld()
-    await made.manager.create_cluster()
+    await made.create_cluster()
     return made
 
 
@@ -60,7 +60,7 @@ async def test_node_update_changes_availability_and_labels(world: ControlWorld):
 async def test_ROL_01_promotion_changes_only_the_requested_role(world: ControlWorld):
     await world.add_node("w1")
     await set_role(world, "w1", Role.MANAGER)
-    node = world.manager.node("w1")
+    node = world.node("w1")
     assert (node.spec.role, node.role) == (Role.MANAGER, Role.WORKER)
 
 
@@ -70,11 +70,11 @@ async def test_ROL_01_promoted_node_that_has_left_raft_becomes_a_worker_first(wo
         await world.add_node(name, Role.MANAGER)
     await set_role(world, "m2", Role.WORKER)
     await set_role(world, "m2", Role.MANAGER)
-    assert world.manager.node("m2").role is Role.MANAGER
+    assert world.node("m2").role is Role.MANAGER
     await set_role(world, "m2", Role.WORKER)
     world.members.pop()
     await set_role(world, "m2", Role.MANAGER)
-    assert (world.manager.node("m2").spec.role, world.manager.node("m2").role) == (Role.MANAGER, Role.WORKER)
+    assert (world.node("m2").spec.role, world.node("m2").role) == (Role.MANAGER, Role.WORKER)
 
 
 async def test_ROL_01_last_manager_cannot_be_demoted(world: ControlWorld):
@@ -106,7 +106,7 @@ async def test_ROL_01_demotion_that_would_lose_the_quorum_is_refused(world: Cont
     world.unreachable("m3")
     with pytest.raises(FailedPrecondition, match="remaining managers: 2, reachable: 1, needed: 2"):
         await set_role(world, "m2", Role.WORKER)
-    assert world.manager.node("m2").spec.role is Role.MANAGER
+    assert world.node("m2").spec.role is Role.MANAGER
 
 
 async def test_ROL_01_demotion_that_leaves_only_an_unreachable_manager_is_refused(world: ControlWorld):
@@ -158,14 +158,14 @@ async def test_ROL_02_manager_has_to_be_demoted_before_its_removal(world: Contro
     with pytest.raises(FailedPrecondition, match=words):
         await world.control.remove_node("m2", force=True)
     world.members.pop()
-    await world.write(lambda tx: tx.update(replace(tx.node("m2"), role=Role.WORKER)))
+    await world.change(lambda tx: tx.update(replace(tx.node("m2"), role=Role.WORKER)))
     await world.control.remove_node("m2", force=False)
     assert world.store.node("m2") is None
 
 
 async def test_ROL_02_manager_that_never_joined_can_be_removed(world: ControlWorld):
     await world.add_node("m1", Role.MANAGER)
-    await world.write(lambda tx: tx.create(Node(id="m2", role=Role.MANAGER, spec=NodeSpec(role=Role.MANAGER))))
+    await world.change(lambda tx: tx.create(Node(id="m2", role=Role.MANAGER, spec=NodeSpec(role=Role.MANAGER))))
     await world.control.remove_node("m2", force=True)
     assert world.store.node("m2") is None
 
@@ -174,12 +174,12 @@ async def test_ROL_02_removed_node_is_recorded_and_its_tasks_are_orphaned(world:
     service = await world.create()
     node = await world.add_node("w1", state=NodeState.DOWN)
     expires = world.clock.now() + 30 * DAY
-    await world.write(lambda tx: tx.update(replace(node, certificate_expires_at=expires)))
+    await world.change(lambda tx: tx.update(replace(node, certificate_expires_at=expires)))
     await world.add_task("running", service, "w1")
     await world.add_task("done", service, "w1", TaskState.COMPLETE)
     await world.add_task("elsewhere", service, "w2")
     await world.control.remove_node("w1", force=False)
-    assert world.manager.cluster.removed_nodes == {"w1": expires + 7 * DAY}
+    assert world.cluster.removed_nodes == {"w1": expires + 7 * DAY}
     states = {task.id: task.status.state for task in world.store.tasks()}
     assert states == {
         "running": TaskState.ORPHANED,

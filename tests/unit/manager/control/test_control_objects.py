@@ -28,8 +28,8 @@ from manager.control.calls import LeaderCalls
 from manager.state.store import KINDS
 from proto import control_pb2 as pb
 from raft import Member
-from tests.support.memory import routed_cluster
 from tests.support.memory.control_world import ControlWorld
+from tests.unit.manager.control import routed_cluster
 
 TARGET = BackupTarget(spec=BackupTargetSpec("offsite", {"a": "b"}, "/mnt/backups", "keys"))
 PIN = VolumeCommand(VolumeAction.UPDATE, "data", labels={PLACEMENT: "pin"})
@@ -38,7 +38,7 @@ PIN = VolumeCommand(VolumeAction.UPDATE, "data", labels={PLACEMENT: "pin"})
 @pytest.fixture(autouse=True)
 async def objects(world: ControlWorld) -> None:
     await world.control.create_secret_or_config(SecretSpec("keys", data=b"RESTIC_PASSWORD=x"), b"keys")
-    await world.write(lambda tx: tx.create(Volume("volume1", spec=VolumeSpec("data"))))
+    await world.change(lambda tx: tx.create(Volume("volume1", spec=VolumeSpec("data"))))
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,9 @@ async def test_follower_reads_every_kind_from_its_own_store_after_the_barrier(cl
 
 async def test_confidential_parts_are_not_returned(world: ControlWorld):
     stored = world.store.cluster
-    await world.write(lambda tx: tx.update(replace(stored, root_ca=replace(stored.root_ca, key=b"k"), unlock_key=b"u")))
+    await world.change(
+        lambda tx: tx.update(replace(stored, root_ca=replace(stored.root_ca, key=b"k"), unlock_key=b"u"))
+    )
     for found in (await world.control.get_object(Cluster, stored.id), *await world.control.list_objects(Cluster, {})):
         assert (found.root_ca.key, found.unlock_key) == (b"", b"")
 
@@ -134,7 +136,7 @@ async def test_follower_forwards_volume_commands_and_their_errors(cluster: route
 
 
 async def test_error_below_the_feature_level_names_the_old_managers(world: ControlWorld):
-    await world.write(lambda tx: tx.update(replace(tx.cluster, level=4)))
+    await world.change(lambda tx: tx.update(replace(tx.cluster, level=4)))
     world.members = [Member("m1", "m1:2377", True, True, level=5), Member("m2", "m2:2377", True, False, level=4)]
     with pytest.raises(FailedPrecondition, match=r"no volumes until all managers support them: update pyswarm on m2$"):
         await world.control.command_volume(PIN)

@@ -32,7 +32,7 @@ from proto.control_pb2 import LogsRequest
 from proto.control_pb2_grpc import ControlStub
 from raft import Leadership
 from tests.support.memory.control_world import ControlWorld, make_spec
-from tests.support.memory.routed_cluster import Cluster
+from tests.unit.manager.control.routed_cluster import Cluster
 
 
 async def test_changes_are_made_on_the_leader(cluster: Cluster, world: ControlWorld):
@@ -60,8 +60,8 @@ async def test_unknown_update_order_is_refused(cluster: Cluster, world: ControlW
 
 async def test_follower_answers_reads_from_its_own_store(cluster: Cluster):
     local = cluster.local
-    local.manager.consensus.leadership = Leadership(is_leader=True)  # only a leader can write to its store
-    await local.manager.create_cluster()
+    local.consensus.leadership = Leadership(is_leader=True)  # only a leader can write to its store
+    await local.create_cluster()
     service = await local.create("web")
     await local.add_task("t1", service)
     await local.add_task("t2", service, slot=2)
@@ -80,7 +80,7 @@ async def test_follower_answers_reads_from_its_own_store(cluster: Cluster):
 
 async def test_status_of_managers_comes_from_the_leader(cluster: Cluster, world: ControlWorld):
     local = cluster.local
-    local.manager.consensus.leadership = Leadership(is_leader=True)  # only a leader can write to its store
+    local.consensus.leadership = Leadership(is_leader=True)  # only a leader can write to its store
     for each in (local, world):
         await each.add_node("m", Role.MANAGER)
     await local.add_node("w")
@@ -163,6 +163,6 @@ async def test_long_error_message_is_shortened(cluster: Cluster, world: ControlW
     container = ContainerSpec("busybox", secrets=(SecretReference(secret_id, "s", FileTarget("s")),))
     spec = ServiceSpec(task=TaskSpec(container=container))
     names = [f"service-{number}-ü" for number in range(700)]
-    await world.write(lambda tx: [tx.create(Service(id=name, spec=replace(spec, name=name))) for name in names])
+    await world.change(lambda tx: [tx.create(Service(id=name, spec=replace(spec, name=name))) for name in names])
     with pytest.raises(InvalidArgument, match=r"in use by the following services: service-\d+-ü, .*ü and 5\d\d more$"):
         await cluster.control.remove_secret_or_config(Secret, "s")

@@ -9,8 +9,8 @@ from core.ids import new_id
 from core.model import LogOptions
 from raft import Leadership
 from tests.support.memory.control_world import ControlWorld, make_spec
-from tests.support.memory.routed_cluster import Cluster, Leader
 from tests.support.raft.managers import Authority
+from tests.unit.manager.control.routed_cluster import Cluster, Leader
 
 
 def waits(**seconds: float) -> pytest.MarkDecorator:
@@ -19,8 +19,8 @@ def waits(**seconds: float) -> pytest.MarkDecorator:
 
 
 async def test_leader_answers_from_its_own_store(cluster: Cluster):
-    cluster.local.manager.consensus.leadership = Leadership(is_leader=True)
-    await cluster.local.manager.create_cluster()
+    cluster.local.consensus.leadership = Leadership(is_leader=True)
+    await cluster.local.create_cluster()
     cluster.follower.follow(cluster.credentials.identity.node_id, "", is_leader=True)
     await cluster.control.create_service(make_spec(), b"1")
     assert cluster.local.store.service_by_name("web") is not None
@@ -98,7 +98,7 @@ async def test_logs_wait_for_a_leader(cluster: Cluster):
 
 async def test_refused_write_is_retried_on_the_next_leader(cluster: Cluster, world: ControlWorld):
     service = await world.create("web")
-    world.manager.consensus.leadership = Leadership(2, "other", "other:2377", False)
+    world.consensus.leadership = Leadership(2, "other", "other:2377", False)
     removing = asyncio.create_task(cluster.control.remove_service("web"))
     await asyncio.sleep(0.05)
     second = await cluster.add_leader()
@@ -118,7 +118,7 @@ async def test_interrupted_creation_is_retried_with_the_same_request_id(cluster:
         await cluster.leaders[0].stop()
         raise AssertionError("the call must be cancelled when its server stops")
 
-    world.manager.consensus.propose = commit_and_stop
+    world.consensus.propose = commit_and_stop
     creating = asyncio.create_task(cluster.control.create_service(make_spec(), b"request"))
     await asyncio.sleep(0.1)
     cluster.follow(second)
@@ -134,7 +134,7 @@ async def test_interrupted_removal_is_not_retried(cluster: Cluster, world: Contr
         await cluster.leaders[0].stop()
         raise AssertionError("the call must be cancelled when its server stops")
 
-    world.manager.consensus.propose = stop
+    world.consensus.propose = stop
     with pytest.raises(UnknownOutcome, match=r"was lost\. The change may have been made"):
         await cluster.control.remove_service("web")
 
@@ -170,9 +170,9 @@ async def test_leader_that_loses_its_quorum_does_not_retry_a_creation(cluster: C
         cluster.follower.has_quorum = False
         raise UnknownOutcome
 
-    cluster.local.manager.consensus.leadership = Leadership(is_leader=True)
-    await cluster.local.manager.create_cluster()
-    cluster.local.manager.consensus.propose = unknown
+    cluster.local.consensus.leadership = Leadership(is_leader=True)
+    await cluster.local.create_cluster()
+    cluster.local.consensus.propose = unknown
     cluster.follower.follow(cluster.credentials.identity.node_id, "", is_leader=True)
     cluster.follower.absence = NoQuorum(2, 5)
     with pytest.raises(UnknownOutcome, match=r"2 of 5 managers can be reached.*may have been made"):
@@ -196,7 +196,7 @@ async def test_interrupted_creation_reports_the_lost_quorum_and_the_unknown_outc
         reached.set()
         return await asyncio.Future()
 
-    world.manager.consensus.propose = hang
+    world.consensus.propose = hang
     creating = asyncio.create_task(cluster.control.create_service(make_spec(), b"1"))
     await reached.wait()
     cluster.follower.absence, cluster.follower.has_quorum = NoQuorum(1, 3), False
@@ -218,10 +218,10 @@ async def test_leader_without_a_quorum_refuses_at_once(cluster: Cluster):
     async def no_quorum(command: bytes, request_id: bytes) -> int:
         raise NoQuorum(2, 5)
 
-    cluster.local.manager.consensus.leadership = Leadership(is_leader=True)
-    await cluster.local.manager.create_cluster()
+    cluster.local.consensus.leadership = Leadership(is_leader=True)
+    await cluster.local.create_cluster()
     await cluster.local.create("web")
-    cluster.local.manager.consensus.propose = no_quorum
+    cluster.local.consensus.propose = no_quorum
     cluster.follower.absence, cluster.follower.has_quorum = NoQuorum(2, 5), False
     cluster.follower.follow(cluster.credentials.identity.node_id, "", is_leader=True)
     with pytest.raises(NoQuorum):
@@ -240,7 +240,7 @@ async def test_call_to_an_unresponsive_leader_ends_when_the_leader_is_lost(
         reached.set()
         return await asyncio.Future()
 
-    world.manager.consensus.propose = hang
+    world.consensus.propose = hang
     world.read_barrier = hang
     calling = asyncio.create_task(getattr(cluster.control, call)("web"))
     await reached.wait()
@@ -272,7 +272,7 @@ async def test_follower_passes_on_the_error_of_a_leader_without_a_quorum(cluster
     async def no_quorum(command: bytes, request_id: bytes) -> int:
         raise NoQuorum(1, 3)
 
-    world.manager.consensus.propose = no_quorum
+    world.consensus.propose = no_quorum
     with pytest.raises(Unavailable, match="1 of 3 managers can be reached and 2 are needed"):
         await cluster.control.create_service(make_spec(), b"1")
 

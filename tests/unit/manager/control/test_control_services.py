@@ -35,7 +35,7 @@ from tests.support.memory.control_world import ControlWorld, host, ingress, make
 @pytest.fixture
 async def world() -> ControlWorld:
     made = ControlWorld()
-    await made.manager.create_cluster()
+    await made.create_cluster()
     return made
 
 
@@ -83,7 +83,7 @@ async def test_refused_service_is_not_stored(world: ControlWorld):
 
 async def test_update_keeps_the_previous_spec_and_increases_the_version(world: ControlWorld):
     service = await world.create()
-    changed = await world.change(service, replicas=3)
+    changed = await world.change_service(service, replicas=3)
     assert (changed.spec.replicas, changed.previous_spec) == (3, service.spec)
     assert changed.spec_version == 2
     assert changed.meta.version > service.meta.version
@@ -91,14 +91,14 @@ async def test_update_keeps_the_previous_spec_and_increases_the_version(world: C
 
 async def test_update_of_an_old_version_is_refused(world: ControlWorld):
     service = await world.create()
-    await world.change(service, replicas=3)
+    await world.change_service(service, replicas=3)
     with pytest.raises(OutOfSequence, match=r"^update out of sequence$"):
         await world.control.update_service(service.id, service.meta.version, service.spec)
 
 
 async def test_update_with_the_same_spec_changes_only_the_metadata(world: ControlWorld):
     service = await world.create()
-    same = await world.change(service)
+    same = await world.change_service(service)
     assert same.meta.version > service.meta.version
     assert replace(same, meta=service.meta) == service
 
@@ -106,24 +106,24 @@ async def test_update_with_the_same_spec_changes_only_the_metadata(world: Contro
 async def test_update_with_the_same_spec_resumes_a_paused_update(world: ControlWorld):
     service = await world.create()
     paused = replace(service, update_status=UpdateStatus(UpdateState.PAUSED))
-    await world.write(lambda tx: tx.update(paused))
-    resumed = await world.change(service)
+    await world.change(lambda tx: tx.update(paused))
+    resumed = await world.change_service(service)
     assert (resumed.update_status, resumed.spec_version, resumed.previous_spec) == (None, 2, None)
 
 
 async def test_API_01_renaming_and_changing_the_mode_are_refused(world: ControlWorld):
     service = await world.create()
     with pytest.raises(InvalidArgument, match="renaming services is not supported"):
-        await world.change(service, name="other")
+        await world.change_service(service, name="other")
     with pytest.raises(InvalidArgument, match="service mode change is not allowed"):
-        await world.change(service, mode=ServiceMode.GLOBAL)
+        await world.change_service(service, mode=ServiceMode.GLOBAL)
 
 
 async def test_UPD_11_rollback_exchanges_spec_and_previous_spec(world: ControlWorld):
     service = await world.create(replicas=1)
     with pytest.raises(FailedPrecondition, match=f"service {service.id} does not have a previous spec"):
         await world.control.rollback_service(service.id, service.meta.version)
-    changed = await world.change(service, replicas=3)
+    changed = await world.change_service(service, replicas=3)
     back = await world.control.rollback_service(service.id, changed.meta.version)
     assert (back.spec.replicas, back.previous_spec, back.spec_version) == (1, changed.spec, 3)
     assert back.update_status == UpdateStatus(
@@ -137,8 +137,8 @@ async def test_UPD_11_rollback_exchanges_spec_and_previous_spec(world: ControlWo
 
 @pytest.mark.parametrize(("level", "stored"), [(3, ""), (LEVEL, "root on m1")])
 async def test_user_of_a_change_is_stored_once_all_managers_support_it(world: ControlWorld, level: int, stored: str):
-    cluster = await world.manager.create_cluster()
-    await world.write(lambda tx: tx.update(replace(cluster, level=level)))
+    cluster = await world.create_cluster()
+    await world.change(lambda tx: tx.update(replace(cluster, level=level)))
     service = await world.control.create_service(make_spec(replicas=1), b"1", by="root on m1")
     assert (service.spec.replicas, service.changed_by) == (1, stored)
     service = await world.control.update_service(
@@ -177,30 +177,30 @@ async def test_API_03_two_services_can_share_a_port_only_in_host_mode(
     first = await world.create("first", ports=[held])
     if not refused:
         second = await world.create("second", ports=[wanted])
-        await world.change(second, replicas=2)
+        await world.change_service(second, replicas=2)
         return
     words = rf"port '8080' is already in use by service 'first' \({first.id}\) {refused}"
     with pytest.raises(InvalidArgument, match=words):
         await world.create("second", ports=[wanted])
     second = await world.create("second")
     with pytest.raises(InvalidArgument, match=words):
-        await world.change(second, endpoint=make_spec(ports=[wanted]).endpoint)
+        await world.change_service(second, endpoint=make_spec(ports=[wanted]).endpoint)
 
 
 async def test_API_03_allocated_port_of_another_service_is_refused(world: ControlWorld):
     service = await world.create("first", ports=[ingress(0)])
     allocated = replace(service, endpoint=replace(service.endpoint, ports=(ingress(30_000),)))
-    await world.write(lambda tx: tx.update(allocated))
+    await world.change(lambda tx: tx.update(allocated))
     with pytest.raises(InvalidArgument, match="port '30000' is already in use"):
         await world.create("second", ports=[ingress(30_000)])
     # The service itself can request the port that was allocated to it.
-    await world.change(service, endpoint=make_spec(ports=[ingress(30_000)]).endpoint)
+    await world.change_service(service, endpoint=make_spec(ports=[ingress(30_000)]).endpoint)
 
 
 @pytest.mark.parametrize("publish", [ingress, host])
 async def test_ports_of_pyswarm_itself_cannot_be_published(world: ControlWorld, publish: Callable[[int], PortConfig]):
     manager = Node(id="m", spec=NodeSpec(role=Role.MANAGER), manager=ManagerStatus("10.0.0.1:4377"))
-    await world.write(lambda tx: tx.create(manager))
+    await world.change(lambda tx: tx.create(manager))
     for port in (7947, 4377, 4378):
         with pytest.raises(InvalidArgument, match=f"port '{port}' is used by pyswarm itself"):
             await world.create("web", ports=[publish(port)])
@@ -213,14 +213,14 @@ async def test_port_errors_of_down_nodes_are_not_shown(world: ControlWorld):
     errors = (PortError(8080, "it is taken"), PortError(8080, "it is taken for UDP", Protocol.UDP))
     for name, state in (("up", NodeState.READY), ("gone", NodeState.DOWN)):
         node = Node(id=name, status=NodeStatus(state), port_errors=errors)
-        await world.write(lambda tx, node=node: tx.create(node))
-    await world.write(lambda tx: tx.update(allocated))
+        await world.change(lambda tx, node=node: tx.create(node))
+    await world.change(lambda tx: tx.update(allocated))
     assert (await world.control.get_service("web")).error == "node up: it is taken"
 
 
 async def test_rollback_to_a_port_of_another_service_is_refused(world: ControlWorld):
     service = await world.create("first", ports=[ingress(8080)])
-    service = await world.change(service, endpoint=None)
+    service = await world.change_service(service, endpoint=None)
     await world.create("second", ports=[ingress(8080)])
     with pytest.raises(InvalidArgument, match="port '8080' is already in use by service 'second'"):
         await world.control.rollback_service(service.id, service.meta.version)
@@ -292,6 +292,6 @@ async def test_tasks_of_a_failed_node_do_not_count_as_running(world: ControlWorl
 @pytest.mark.parametrize("state", [UpdateState.UPDATING, UpdateState.COMPLETED, UpdateState.ROLLBACK_STARTED])
 async def test_UPD_09_same_spec_does_not_restart_an_update(world: ControlWorld, state: UpdateState):
     service = await world.create()
-    await world.write(lambda tx: tx.update(replace(service, update_status=UpdateStatus(state, started_at=7))))
+    await world.change(lambda tx: tx.update(replace(service, update_status=UpdateStatus(state, started_at=7))))
     before = await world.control.get_service(service.id)
-    assert replace(await world.change(service), meta=before.meta) == before
+    assert replace(await world.change_service(service), meta=before.meta) == before

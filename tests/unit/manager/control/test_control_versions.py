@@ -16,7 +16,16 @@ from core.model import (
 )
 from core.model.secrets_and_configs import references_of
 from tests.support.memory.control_world import ControlWorld
-from tests.support.memory.secrets_and_configs import KINDS, UNDER_WAY, create, get, refused, set_state, used_by, using
+from tests.unit.manager.control.secrets_and_configs import (
+    KINDS,
+    UNDER_WAY,
+    create,
+    get,
+    refused,
+    set_state,
+    used_by,
+    using,
+)
 
 
 @pytest.fixture
@@ -105,7 +114,7 @@ async def test_new_version_is_refused_during_a_service_update(world: ControlWorl
     web = await world.create("web", task=task)
     for name in ("first", "idle"):
         await world.create(name, task=task)
-    await world.change(web, replicas=2)
+    await world.change_service(web, replicas=2)
     for state in UNDER_WAY:
         await set_state(world, web, state)
         before = world.store.index
@@ -125,11 +134,11 @@ async def test_new_version_is_refused_while_a_task_has_an_old_spec(world: Contro
     pairs = [(await create(world), "one", "one")]
     web = await world.create("web", task=using(pairs))
     await world.add_task("1", web)
-    changed = await world.change(web, task=replace(web.spec.task, force_update=1))
+    changed = await world.change_service(web, task=replace(web.spec.task, force_update=1))
     call = world.control.add_secret_or_config_version
     await refused(call(Secret, "one", b"newer", b"v2"), r"following service: web\.", FailedPrecondition)
     assert await world.control.get_service(web.id) == changed
-    await world.write(lambda tx: tx.delete(Task, "1"))
+    await world.change(lambda tx: tx.delete(Task, "1"))
     await call(Secret, "one", b"newer", b"v2")
 
 

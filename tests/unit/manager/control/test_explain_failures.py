@@ -54,7 +54,7 @@ async def fail(
     def end(tx: Transaction) -> None:
         tx.update(replace(tx.task(name), status=TaskStatus(world.clock.now() + ahead, state, "preparing", err)))
 
-    await world.write(end)
+    await world.change(end)
 
 
 def failures(explanation: Explanation) -> dict[str, str]:
@@ -151,7 +151,7 @@ async def test_explanation_of_a_task_mentions_that_its_node_is_down(world: Contr
     shown = (await world.control.explain_task("t1")).message
     assert shown == "the task has a node; the task's state is running, but its node vm is down"
     lost = TaskStatus(world.clock.now(), TaskState.ORPHANED, "its node has been down for a day")
-    await world.write(lambda tx: tx.update(replace(tx.task("t1"), status=lost)))
+    await world.change(lambda tx: tx.update(replace(tx.task("t1"), status=lost)))
     shown = (await world.control.explain_task("t1")).message
     assert shown == "the task has a node; the task's state is orphaned: its node has been down for a day"
 
@@ -211,9 +211,9 @@ async def test_only_recent_failures_of_the_present_spec_are_reported(world: Cont
     world.clock.advance(10 * SECOND)
     shown = failures(await world.control.explain_service("web"))
     assert shown["vm"].startswith("1 task failed in the last 10s: the second: ")
-    await world.change(service, replicas=2)
+    await world.change_service(service, replicas=2)
     assert failures(await world.control.explain_service("web")) == shown, "more replicas must not clear the failures"
-    await world.change(service, task=TaskSpec(container=ContainerSpec(image="nginx:2")))
+    await world.change_service(service, task=TaskSpec(container=ContainerSpec(image="nginx:2")))
     explanation = await world.control.explain_service("web")
     assert failures(explanation) == {"vm": "", "vm2": ""}
     assert explanation.message == "no task of web waits for a node"
@@ -227,7 +227,7 @@ async def test_failure_keeps_its_time_when_the_task_changes_later(world: Control
     await fail(world, service, "young", "the second", TaskState.REJECTED)
     world.clock.advance(20 * SECOND)
     for name in ("old", "young"):
-        await world.write(lambda tx, name=name: tx.update(replace(tx.task(name), desired_state=TaskState.REMOVE)))
+        await world.change(lambda tx, name=name: tx.update(replace(tx.task(name), desired_state=TaskState.REMOVE)))
     world.clock.advance(5 * SECOND)
     shown = failures(await world.control.explain_service("web"))
     assert shown["vm"].startswith("1 task rejected in the last 25s: the second: ")
@@ -315,7 +315,7 @@ async def test_explanation_reports_ports_that_nodes_cannot_serve(world: ControlW
     await put(world, "gone", port_errors=(PortError(8080, taken),), status=NodeStatus(NodeState.DOWN))
     ports = (PortConfig(target_port=80, published_port=8080),)
     service = await world.create()
-    await world.write(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))
+    await world.change(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))
     explanation = await world.control.explain_service("web")
     assert explanation.message == "no task of web waits for a node; 1 node cannot serve a published port of web"
     assert failures(explanation) == {
@@ -334,7 +334,7 @@ async def test_explanation_advises_to_update_nodes_that_do_not_support_a_protoco
     await put(world, "old", level=level, port_errors=tuple(unsupported_ports(level, published)))
     service = await world.create()
     ports = (PortConfig(protocol=protocol, target_port=53, published_port=53),)
-    await world.write(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))
+    await world.change(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))
     name = protocol.name.lower()
     assert failures(await world.control.explain_service("web")) == {
         "old": f"port 53/{name} cannot be served by this node's version of pyswarm: update pyswarm on old"
@@ -345,7 +345,7 @@ async def test_explanation_advises_to_use_another_node_if_the_kernel_cannot_forw
     await put(world, "a", port_errors=(PortError(53, "port 53/sctp cannot be served: REASON", Protocol.SCTP),))
     service = await world.create()
     ports = (PortConfig(protocol=Protocol.SCTP, target_port=53, published_port=53),)
-    await world.write(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))
+    await world.change(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))
     advice = (
         "connect clients to another node, or see why the kernel of a does not forward ports: "
         "pyswarm node inspect --pretty a"

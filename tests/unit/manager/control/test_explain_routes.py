@@ -47,7 +47,7 @@ def facts(*sockets: tuple[str, int], seconds: int = 60, has_check: bool = False)
 async def set_state(world: RouteWorld, state: TaskState, *task_ids: str, err: str = "") -> None:
     for task_id in task_ids:
         task = replace(world.store.task(task_id), status=TaskStatus(world.clock.now(), state, err=err))
-        await world.write(lambda tx, task=task: tx.delete(Task, task.id))  # a state cannot go back
+        await world.change(lambda tx, task=task: tx.delete(Task, task.id))  # a state cannot go back
         await world.add(task)
 
 
@@ -219,7 +219,7 @@ async def test_remedies_for_the_router_do_not_change_its_service(world: RouteWor
 
 
 async def test_missing_image_of_the_router_is_awaited_until_it_has_failed(world: RouteWorld) -> None:
-    await world.write(lambda tx: [tx.delete(Task, "r1"), tx.delete(Service, "router")])
+    await world.change(lambda tx: [tx.delete(Task, "r1"), tx.delete(Service, "router")])
     await world.edit(Router, "router", spec=RouterSpec())
     assert verdict(found(world)) == (PROGRESS, "no router runs yet: the leader is making the router's image", False)
     await world.edit(Router, "router", image_error="install haproxy")

@@ -15,7 +15,7 @@ from tests.support.memory.control_world import ControlWorld, host, ingress
 @pytest.fixture
 async def world() -> ControlWorld:
     made = ControlWorld()
-    await made.manager.create_cluster()
+    await made.create_cluster()
     return made
 
 
@@ -51,22 +51,22 @@ async def test_invalid_label_is_refused(world: ControlWorld, value: str, error: 
         await world.create(labels={LABEL: value}, ports=ports)
     service = await world.create(ports=ports)
     with pytest.raises(InvalidArgument, match=error):
-        await world.change(service, labels={LABEL: value})
-    assert (await world.change(service, labels={LABEL: "8080"})).spec.labels == {LABEL: "8080"}
+        await world.change_service(service, labels={LABEL: value})
+    assert (await world.change_service(service, labels={LABEL: "8080"})).spec.labels == {LABEL: "8080"}
 
 
 async def test_port_in_the_label_must_stay_published(world: ControlWorld) -> None:
     service = await world.create(labels={LABEL: "8080"}, ports=[ingress(8080)])
     with pytest.raises(InvalidArgument, match="publish the port, or remove it from the label"):
-        await world.change(service, endpoint=None)
-    await world.change(service, endpoint=None, labels={})
+        await world.change_service(service, endpoint=None)
+    await world.change_service(service, endpoint=None, labels={})
 
 
 async def test_label_can_name_a_port_that_the_cluster_has_chosen(world: ControlWorld) -> None:
     service = await world.create(ports=[ingress(0)])
     allocated = replace(service, endpoint=replace(service.endpoint, ports=(ingress(30_000),)))
-    await world.write(lambda tx: tx.update(allocated))
-    await world.change(service, labels={LABEL: "30000"})
+    await world.change(lambda tx: tx.update(allocated))
+    await world.change_service(service, labels={LABEL: "30000"})
 
 
 async def test_label_is_refused_while_a_node_runs_an_earlier_version(world: ControlWorld) -> None:
@@ -74,10 +74,10 @@ async def test_label_is_refused_while_a_node_runs_an_earlier_version(world: Cont
     plain = await world.create("plain", ports=[ingress(8080)])
     proxied = await world.create("proxied", labels={LABEL: "9090"}, ports=[ingress(9090)])
     old = replace(node, description=NodeDescription(hostname="w1", level=1))
-    await world.write(lambda tx: tx.update(replace(old, meta=tx.node("w1").meta)))
+    await world.change(lambda tx: tx.update(replace(old, meta=tx.node("w1").meta)))
     with pytest.raises(FailedPrecondition, match="newer version of pyswarm on every node: update pyswarm on w1"):
-        await world.change(plain, labels={LABEL: "8080"})
-    assert (await world.change(proxied, replicas=2)).spec.replicas == 2
+        await world.change_service(plain, labels={LABEL: "8080"})
+    assert (await world.change_service(proxied, replicas=2)).spec.replicas == 2
 
 
 def test_label_is_refused_if_the_leader_runs_an_earlier_version() -> None:

@@ -23,7 +23,7 @@ API = Route("api.shop.test", port=80)
 @pytest.fixture
 async def world() -> ControlWorld:
     made = ControlWorld()
-    await made.manager.create_cluster()
+    await made.create_cluster()
     return made
 
 
@@ -34,7 +34,7 @@ def labels(stack: str, *listed: Route) -> dict[str, str]:
 async def store_unchecked(world: ControlWorld, name: str, stored: dict[str, str]) -> Service:
     """Store a service like a version that has no routes."""
     service = Service(name, spec=make_spec(name, labels=stored))
-    await world.manager.replicator.update(lambda tx: tx.create(service))
+    await world.replicator.update(lambda tx: tx.create(service))
     return service
 
 
@@ -58,7 +58,7 @@ async def test_host_of_another_stack_is_refused(
         await world.create("second", labels=labels(stack, wanted))
     assert world.store.service_by_name("second") is None
     with pytest.raises(InvalidArgument, match=error):
-        await world.change(await world.create("second"), labels=labels(stack, wanted))
+        await world.change_service(await world.create("second"), labels=labels(stack, wanted))
 
 
 async def test_services_without_a_stack_share_no_host(world: ControlWorld) -> None:
@@ -94,24 +94,24 @@ async def test_contradictions_are_refused(world: ControlWorld, wanted: Route, er
     with pytest.raises(InvalidArgument, match=error):
         await world.create("second", labels=labels("one", wanted))
     with pytest.raises(InvalidArgument, match="service first"):
-        await world.change(first, labels=labels("one", held, wanted))
+        await world.change_service(first, labels=labels("one", held, wanted))
 
 
 async def test_second_copy_of_a_route_is_refused(world: ControlWorld) -> None:
     first = await world.create("first", labels=labels("", SHOP))
     with pytest.raises(InvalidArgument, match="already has the route"):
-        await world.change(first, labels=labels("", SHOP, SHOP))
+        await world.change_service(first, labels=labels("", SHOP, SHOP))
 
 
 async def test_service_cannot_take_a_shared_host_to_another_stack(world: ControlWorld) -> None:
     await world.create("first", labels=labels("one", SHOP))
     second = await world.create("second", labels=labels("one", replace(SHOP, path="/api")))
     with pytest.raises(InvalidArgument, match="belongs to stack one"):
-        await world.change(second, labels=labels("two", replace(SHOP, path="/api")))
+        await world.change_service(second, labels=labels("two", replace(SHOP, path="/api")))
 
 
 async def test_rollback_takes_no_host_of_another_stack(world: ControlWorld) -> None:
-    first = await world.change(await world.create("first", labels=labels("one", SHOP)), labels=labels("one"))
+    first = await world.change_service(await world.create("first", labels=labels("one", SHOP)), labels=labels("one"))
     await world.create("second", labels=labels("two", SHOP))
     with pytest.raises(InvalidArgument, match="belongs to stack two"):
         await world.control.rollback_service(first.id, first.meta.version)
@@ -126,7 +126,7 @@ async def test_only_target_port_is_the_default(world: ControlWorld) -> None:
         await world.create(labels=given, endpoint=EndpointSpec(ports=tuple(ports)))
     service = await world.create(labels=given, endpoint=EndpointSpec(ports=(ports[0],)))
     assert valid_routes(service.spec.labels) == (replace(SHOP, port=8000),)
-    assert (await world.change(service, labels=given)).spec_version == service.spec_version
+    assert (await world.change_service(service, labels=given)).spec_version == service.spec_version
 
 
 async def test_unreachable_services_have_no_routes(world: ControlWorld) -> None:
@@ -134,23 +134,23 @@ async def test_unreachable_services_have_no_routes(world: ControlWorld) -> None:
         await world.create("job", labels=labels("", SHOP), mode=ServiceMode.REPLICATED_JOB)
     service = await world.create(labels=labels("", SHOP))
     with pytest.raises(InvalidArgument, match="on the network 'host'"):
-        await world.change(service, task=replace(service.spec.task, node_networks=("host",)))
+        await world.change_service(service, task=replace(service.spec.task, node_networks=("host",)))
 
 
 async def test_labels_of_earlier_versions_prevent_no_update(world: ControlWorld) -> None:
     odd = {"pyswarm.route.x": "1", "pyswarm.route.2.host": "no host", **labels("", SHOP)}
     await store_unchecked(world, "first", odd)
     second = await store_unchecked(world, "second", odd)
-    await world.change(second, replicas=3)
-    await world.change(second, labels=odd | route_labels([API], taken=("1", "2")))
+    await world.change_service(second, replicas=3)
+    await world.change_service(second, labels=odd | route_labels([API], taken=("1", "2")))
     with pytest.raises(InvalidArgument, match="invalid host name 'still no host'"):
-        await world.change(second, labels=odd | {"pyswarm.route.2.host": "still no host"})
+        await world.change_service(second, labels=odd | {"pyswarm.route.2.host": "still no host"})
 
 
 async def test_cluster_with_an_old_manager_has_no_routes(world: ControlWorld) -> None:
     await world.add_node("m2", Role.MANAGER)
-    world.manager.consensus.members = lambda: [replace(member, level=4) for member in world.members]
-    await world.manager.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=4)))
+    world.consensus.members = lambda: [replace(member, level=4) for member in world.members]
+    await world.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=4)))
     with pytest.raises(FailedPrecondition, match=r"a route cannot be stored .* Update pyswarm on host-m2"):
         await world.create(labels=labels("", SHOP))
 
@@ -170,8 +170,8 @@ async def test_new_settings_wait_for_all_managers(world: ControlWorld, values: d
     with pytest.raises(FailedPrecondition, match=f"a route with port=80,{text}.* the leader, m1"):
         check_known(pb.CreateServiceRequest(spec=encode(make_spec("web", labels=stored))), 5, "m1")
     await world.add_node("m2", Role.MANAGER)
-    world.manager.consensus.members = lambda: [replace(member, level=5) for member in world.members]
-    await world.manager.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=5)))
+    world.consensus.members = lambda: [replace(member, level=5) for member in world.members]
+    await world.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=5)))
     with pytest.raises(FailedPrecondition, match=f"a route with port=80,{text}.* Update pyswarm on host-m2"):
         await world.create(labels=stored)
     await world.create(labels=labels("", SHOP))

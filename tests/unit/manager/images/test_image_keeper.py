@@ -19,7 +19,6 @@ from core.model import (
     Node,
     NodeSpec,
     NodeState,
-    NodeStatus,
     Placement,
     Platform,
     Role,
@@ -54,10 +53,6 @@ class Cluster(SmallCluster):
     def add(self, name: str, **fields) -> None:
         role = Role.MANAGER if name.startswith("m") else Role.WORKER
         self.put_node(replace(make_node(name, **fields), role=role))
-        self.settle()
-
-    def set_state(self, name: str, state: NodeState) -> None:
-        self.put_node(replace(self.node(name), status=NodeStatus(state)))
         self.settle()
 
     def push(self, build: object = 1, name: str = "web", **fields) -> str:

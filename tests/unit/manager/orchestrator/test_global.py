@@ -43,12 +43,6 @@ def set_availability(cluster: SmallCluster, node_id: str, availability: Availabi
     cluster.settle()
 
 
-def set_state(cluster: SmallCluster, node_id: str, state: NodeState) -> None:
-    node = cluster.node(node_id)
-    cluster.put_node(replace(node, status=replace(node.status, state=state)))
-    cluster.settle()
-
-
 def test_GLB_01_every_suitable_node_has_one_task(cluster: SmallCluster) -> None:
     set_availability(cluster, "node-1", Availability.DRAIN)
     service = cluster.create(spec(mode=GLOBAL))
@@ -86,12 +80,12 @@ def test_GLB_02_node_has_no_task_while_it_is_down_or_drained(cluster: SmallClust
     if how == "drain":
         set_availability(cluster, "node-1", Availability.DRAIN)
     else:
-        set_state(cluster, "node-1", NodeState.DOWN)
+        cluster.set_state("node-1", NodeState.DOWN)
     assert where(cluster, service.id) == {"node-0": 1, "node-2": 1}
     cluster.update(service.id, spec(mode=GLOBAL, image="other"))
     assert where(cluster, service.id)["node-1"] == 0
     set_availability(cluster, "node-1", Availability.ACTIVE)
-    set_state(cluster, "node-1", NodeState.READY)
+    cluster.set_state("node-1", NodeState.READY)
     cluster.run_agents()
     cluster.wait(10)
     cluster.run_agents()
@@ -102,8 +96,8 @@ def test_GLB_02_node_has_no_task_while_it_is_down_or_drained(cluster: SmallClust
 def test_GLB_02_new_task_waits_until_the_old_one_has_stopped(cluster: SmallCluster) -> None:
     service = cluster.create(spec(mode=GLOBAL))
     cluster.run_agents()
-    set_state(cluster, "node-1", NodeState.DOWN)
-    set_state(cluster, "node-1", NodeState.READY)
+    cluster.set_state("node-1", NodeState.DOWN)
+    cluster.set_state("node-1", NodeState.READY)
     (new,) = cluster.store.tasks_of_slot(service.id, "node-1")[1:]
     assert new.desired_state is TaskState.READY
     cluster.run_agents()
@@ -144,12 +138,12 @@ def test_update_continues_when_nodes_reconnect_to_a_new_leader(cluster: SmallClu
     assert len(cluster.tasks(service.id)) == 4
     cluster.change_leader()
     for number in range(3):
-        set_state(cluster, f"node-{number}", NodeState.UNKNOWN)
+        cluster.set_state(f"node-{number}", NodeState.UNKNOWN)
     status = cluster.service(service.id).update_status
     assert status is not None
     assert status.state is UpdateState.UPDATING, "an update does not complete while nodes are unknown"
     for number in (2, 1, 0):
-        set_state(cluster, f"node-{number}", NodeState.READY)
+        cluster.set_state(f"node-{number}", NodeState.READY)
     assert len(cluster.tasks(service.id)) == 4, "the update replaces only one task at a time"
     cluster.run_agents()
     assert {task.spec.force_update for task in cluster.live(service.id)} == {1}

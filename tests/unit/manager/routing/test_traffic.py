@@ -28,10 +28,10 @@ class World(ControlWorld):
         return next(iter(self.table.status(["web"], (), second * SECOND).routes), RouteStatus())
 
     async def label(self, labels: dict[str, str]) -> None:
-        await self.write(lambda tx: tx.update(replace(tx.service("web"), spec=ServiceSpec(name="web", labels=labels))))
+        await self.change(lambda tx: tx.update(replace(tx.service("web"), spec=ServiceSpec(name="web", labels=labels))))
 
     async def end(self, task_id: str) -> None:
-        await self.write(lambda tx: tx.update(replace(tx.task(task_id), status=TaskStatus(state=TaskState.FAILED))))
+        await self.change(lambda tx: tx.update(replace(tx.task(task_id), status=TaskStatus(state=TaskState.FAILED))))
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ async def world() -> World:
     world = World()
     router = Service(id="router", spec=ServiceSpec(name="router", task=TaskSpec(runtime=ROUTER_RUNTIME)))
     web = Service(id="web", spec=ServiceSpec(name="web", labels=SHOP))
-    await world.write(lambda tx: [tx.create(router), tx.create(web)])
+    await world.change(lambda tx: [tx.create(router), tx.create(web)])
     world.table = TrafficTable(world.store)
     for task_id, service, node in (("ra", router, "a"), ("rb", router, "b"), ("t1", web, "c")):
         await world.add_task(task_id, service, node)
@@ -80,7 +80,7 @@ async def test_a_removed_route_is_forgotten_but_the_totals_of_its_service_never_
     await world.label(API)
     assert list(world.table.route_totals()) == [("web", "shop.test/api", RouteCounts())]
     assert world.table.totals("web").stable.requests == 5
-    await world.write(lambda tx: [tx.delete(Task, "t1"), tx.delete(Service, "web")])
+    await world.change(lambda tx: [tx.delete(Task, "t1"), tx.delete(Service, "web")])
     assert (world.table.totals("web"), list(world.table.route_totals())) == (ServiceTraffic(), [])
 
 

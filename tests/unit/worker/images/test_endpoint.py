@@ -15,7 +15,7 @@ import uvloop
 from core.errors import Unavailable
 from tests.support.data.certificates import Issuer
 from tests.support.ports import free_port
-from tests.support.servers.image_nodes import StoredImage
+from tests.unit.worker.images.image_nodes import StoredImage
 from worker.bulk.port import BulkPort
 from worker.images import endpoint as module
 from worker.images import fetcher

@@ -10,8 +10,8 @@ import uvloop
 
 from core.errors import NotFound, ResourceExhausted, Unavailable
 from tests.support.data.certificates import Issuer
-from tests.support.servers.image_nodes import ImageNodes, StoredImage, blob_of, image_nodes
 from tests.support.waiting import eventually
+from tests.unit.worker.images.image_nodes import ImageNodes, StoredImage, blob_of, image_nodes
 from worker.images import fetcher, holder, peers, service
 from worker.images.store import CHUNK
 from worker.task_errors import TemporaryError

@@ -10,7 +10,8 @@ from core.settings.labels import STACK
 from core.settings.releases import NO_LIMIT, Cause, Revert, Spared, State
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import of_service
-from tests.support.memory.releases import SAFE_UPDATE, Shop, migration, release_of, server
+from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
+from tests.unit.manager.control.releases.shop import Shop
 
 
 def spared(release) -> dict[str, str]:

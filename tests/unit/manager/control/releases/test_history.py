@@ -11,7 +11,8 @@ from core.settings.labels import STACK, STACK_RECORD
 from core.settings.releases import Outcome, Revert, State
 from manager.control import secrets_and_configs
 from manager.queries.releases import releases_of
-from tests.support.memory.releases import Shop, migration, release_of, server
+from tests.support.memory.releases import migration, release_of, server
+from tests.unit.manager.control.releases.shop import Shop
 
 
 def with_container(spec, **fields):

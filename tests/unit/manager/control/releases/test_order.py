@@ -8,7 +8,8 @@ from core.errors import InvalidArgument
 from core.model import EndpointSpec, PortConfig, RestartPolicy
 from core.settings.releases import Action, Cause, Outcome, State
 from core.settings.sidecars import SIDECAR_OF
-from tests.support.memory.releases import Shop, migration, release_of, server
+from tests.support.memory.releases import migration, release_of, server
+from tests.unit.manager.control.releases.shop import Shop
 
 
 def port(number: int) -> EndpointSpec:

@@ -6,7 +6,8 @@ import pytest
 
 from core.settings.releases import Cause, Outcome, State
 from manager.queries.releases import differing_services
-from tests.support.memory.releases import Shop, migration, release_of, server
+from tests.support.memory.releases import migration, release_of, server
+from tests.unit.manager.control.releases.shop import Shop
 
 
 def scale(shop: Shop, name: str, replicas: int) -> None:

@@ -46,7 +46,7 @@ class Nodes(ControlWorld):
 
     async def run_task(self, name: str, node_id: str, labels: dict[str, str]) -> str:
         made = await self.create(name)
-        await self.write(lambda tx: tx.change(made, spec=replace(made.spec, labels=labels)))
+        await self.change(lambda tx: tx.change(made, spec=replace(made.spec, labels=labels)))
         await self.add_task(name, made, node_id)
         return made.id
 
@@ -89,7 +89,7 @@ async def test_end_of_another_services_task_does_not_interrupt_the_samples(nodes
     await nodes.run_task("crashing", "n1", CPU)
     await eventually("both are requested", lambda: len(nodes.streams.get("n1", [()])[0]) == 2)
     await nodes.send("n1", web=9)
-    await nodes.write(lambda tx: tx.delete(Task, "crashing"))
+    await nodes.change(lambda tx: tx.delete(Task, "crashing"))
     await nodes.run_task("api", "n2", CPU)
     await eventually("the sampler has seen the changes", lambda: "n2" in nodes.streams)
     await nodes.send("n1", web=0.5)

@@ -22,7 +22,10 @@ def compose_cpu_server(port: int, **environment: object) -> dict[str, Any]:
     backend = compose_backend()
     return {
         "image": backend["image"],
-        "command": [*backend["command"][:-1], str(Path(__file__).resolve().parents[1] / "processes/cpu_server.py")],
+        "command": [
+            *backend["command"][:-1],
+            str(Path(__file__).resolve().parents[2] / "support/processes/cpu_server.py"),
+        ],
         "volumes": backend["volumes"],
         "environment": {name: str(value) for name, value in environment.items()},
         "ports": [f"{port}:80"],

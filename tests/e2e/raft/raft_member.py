@@ -172,7 +172,7 @@ async def run(settings: Settings, disk: Disk) -> str:
 
 def main(settings: Settings, namespace: str, log: Path) -> NoReturn:
     """Run the member in the network namespace `namespace` until an error stops it. Append its output to `log`."""
-    from tests.support.raft.member_modules import DISK
+    from tests.e2e.raft.member_modules import DISK
 
     enter(namespace)
     output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)

@@ -14,7 +14,7 @@ import yaml
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fakes.fake_node import FakeNode
 
-PAGES = "\n".join((Path(__file__).parents[2] / "docs" / name).read_text() for name in ("stacks.md", "releases.md"))
+PAGES = "\n".join((Path(__file__).parents[3] / "docs" / name).read_text() for name in ("stacks.md", "releases.md"))
 EXAMPLES = [dedent(text) for text in re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", PAGES, re.MULTILINE)]
 
 

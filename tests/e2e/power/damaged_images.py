@@ -17,7 +17,7 @@ from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host
 from tests.support.data.pushes import Build
 from tests.support.lab.cluster import HOST_NETWORK, Cluster, ignoring_errors
-from tests.support.lab.lab_images import push, runnable
+from tests.support.lab.stored_images import push, runnable
 from tests.support.system.namespaces import thread_in
 from tests.support.waiting import wait_for
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from tests.api.engine.remote_node import remote_node
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.servers.engine import engine as private_engine
-from tests.support.servers.remote_node import remote_node
 
 __all__ = ["private_engine"]
 

@@ -62,7 +62,7 @@ class Leader:
         self._server: grpc.aio.Server | None = None
 
     async def start(self) -> "Leader":
-        await self.world.manager.create_cluster()
+        await self.world.create_cluster()
         interceptor = AccessInterceptor(lambda identity, access: None)
         server = self._server = grpc.aio.server(interceptors=[interceptor], options=list(SERVER_OPTIONS))
         add_control_to_server(self.world.control, server)
@@ -85,7 +85,7 @@ class Cluster:
         self.follower = Follower()
         self.credentials: Credentials = self.authority.credentials(new_id())
         self.local = ControlWorld()
-        self.local.manager.consensus.leadership = Leadership()
+        self.local.consensus.leadership = Leadership()
         self.control = RoutedControl(self.local.control, self.follower, self.credentials, **waits)  # type: ignore[arg-type]
         self.leaders: list[Leader] = []
 

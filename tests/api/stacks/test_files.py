@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from core.settings import paths
-from tests.support.commands.stack_deployments import copy_files, two_clusters
+from tests.api.stacks.deployments import copy_files, two_clusters
 
-OWN = Path(__file__).parent / "stacks"
+OWN = Path(__file__).parent / "files"
 FOLDERS = [OWN, *map(Path, filter(None, [os.environ.get("PYSWARM_STACKS")]))]
 FILES = [file for folder in FOLDERS for file in sorted(folder.glob("*.y*ml"))]
 

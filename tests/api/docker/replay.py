@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote
 
 import aiohttp
 
-from tests.api.comparator import Comparator
+from tests.api.docker.comparator import Comparator
 
 _TRANSCRIPTS = Path(__file__).parent / "transcripts"
 _VERSION = re.compile(r"(?<=[?&]version=)\d+")

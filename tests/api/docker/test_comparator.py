@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.comparator import Comparator
+from tests.api.docker.comparator import Comparator
 
 SERVICE = {
     "ID": "s" * 25,

@@ -30,8 +30,8 @@ from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.texts.findings import findings_of, lines_of
 from pyswarm.dashboard.views.pages import read_page, reads_for, view_of
 from pyswarm.dashboard.views.parts import Context
+from tests.api.commands.breakage import NAME, Breakage
 from tests.support.data import dashboard_data
-from tests.support.memory.breakage import NAME, Breakage
 from tests.support.memory.memory_cluster import DESCRIPTION
 
 Json = Any

@@ -13,8 +13,8 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.progress.stack import ServiceProgress
-from tests.api.test_broken_services import EXIT, PUBLISHED, dashboard, get, listening, on_node, world  # noqa: F401
-from tests.support.memory.breakage import NAME
+from tests.api.commands.breakage import NAME
+from tests.api.commands.test_broken_services import EXIT, PUBLISHED, dashboard, get, listening, on_node, world  # noqa: F401
 from tests.support.memory.memory_cluster import DESCRIPTION
 
 # ruff: noqa: F811

@@ -51,7 +51,7 @@ async def get(world: ControlWorld, kind: SecretOrConfigKind, ref: str) -> Secret
 
 async def set_state(world: ControlWorld, service: Service, state: UpdateState) -> None:
     status = UpdateStatus(state)
-    await world.write(lambda tx: tx.update(replace(tx.service(service.id), update_status=status)))
+    await world.change(lambda tx: tx.update(replace(tx.service(service.id), update_status=status)))
 
 
 def using(

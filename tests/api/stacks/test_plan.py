@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from core.model import TaskState
+from tests.api.stacks.deployments import copy_files, two_clusters
 from tests.support.commands.pyswarm_cli import PyswarmCli
-from tests.support.commands.stack_deployments import copy_files, two_clusters
 from tests.support.memory.memory_cluster import MemoryCluster
 
 
@@ -21,7 +21,7 @@ def tasks_by_service(cluster: MemoryCluster) -> dict[str, set[tuple[str, TaskSta
 @pytest.mark.parametrize("name", ["deploy.yml", "networks.yml", "storage.yml", "values.yml"])
 async def test_second_deployment_of_the_same_file_changes_nothing(name, tmp_path):
     file = tmp_path / "project" / "stacks" / name
-    copy_files(Path(__file__).parent / "stacks", file.parent)
+    copy_files(Path(__file__).parent / "files", file.parent)
     async with two_clusters(tmp_path) as deployments:
         assert [result.exit for result in await deployments.deploy([file])] == [0, 0]
         for command in ("docker", "pyswarm"):

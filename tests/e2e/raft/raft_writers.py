@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from random import Random
 
-from tests.support.raft.member_process import Line, Process, Refused
-from tests.support.raft.raft_member import unpacked
-from tests.support.raft.raft_processes import World
+from tests.e2e.raft.member_process import Line, Process, Refused
+from tests.e2e.raft.raft_member import unpacked
+from tests.e2e.raft.raft_processes import World
 
 WRITERS = 8
 _RETRY = 0.05

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyswarm.cli.parsing.usage import UNSUPPORTED_FLAGS
-from tests.api.sent_cases import CASES
+from tests.api.docker.sent_cases import CASES
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_here import pyswarm
 from tests.support.fakes.recording_daemon import RecordingDaemon, Request, recording

@@ -16,10 +16,10 @@ from core.ids import new_id
 from pyswarm.tools.dev.network import Switch
 from pyswarm.tools.dev.shell import run
 from raft import Timing, wipe
+from tests.e2e.raft.member_process import Process
+from tests.e2e.raft.raft_member import Settings
 from tests.support.lab.cluster import CONFIG
 from tests.support.raft.managers import Authority
-from tests.support.raft.member_process import Process
-from tests.support.raft.raft_member import Settings
 from tests.support.waiting import TIMEOUT
 
 T = TypeVar("T")

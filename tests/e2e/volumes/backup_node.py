@@ -8,10 +8,10 @@ from pathlib import Path
 from core.ids import new_id
 from core.model import VolumeHome, VolumeJob, VolumeJobKind, VolumeJobStatus
 from core.model.volumes import INCOMING, LATEST
+from tests.e2e.volumes.volume_node import VolumeNode, task_on, volume_node_on
 from tests.support.servers.engine import PrivateEngine
 from tests.support.servers.engine_node import docker_backend
 from tests.support.servers.repositories import CREDENTIALS, new_repository
-from tests.support.servers.volume_node import VolumeNode, task_on, volume_node_on
 from tests.support.waiting import eventually
 from worker.volumes.backups import Backups
 from worker.volumes.mirror import Mirrors

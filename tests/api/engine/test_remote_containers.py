@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from tests.api.engine.remote_node import RemoteNode, remote_node
 from tests.support.commands.pyswarm_cli import on_a_terminal
 from tests.support.servers.engine import engine as private_engine
-from tests.support.servers.remote_node import RemoteNode, remote_node
 
 __all__ = ["private_engine"]
 

@@ -10,11 +10,11 @@ from multiprocessing.context import ForkServerProcess
 from pathlib import Path
 from typing import Any
 
-from tests.support.raft import raft_member
-from tests.support.raft.raft_member import LINE_LIMIT, Settings
+from tests.e2e.raft import raft_member
+from tests.e2e.raft.raft_member import LINE_LIMIT, Settings
 
 _MEMBERS = get_context("forkserver")
-_MEMBERS.set_forkserver_preload(["tests.support.raft.member_modules"])  # saves most of a member's start-up time
+_MEMBERS.set_forkserver_preload(["tests.e2e.raft.member_modules"])  # saves most of a member's start-up time
 
 
 class Refused(Exception):

@@ -12,7 +12,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import LogLine, Plugin
-from tests.api.replay import Replay, read_transcript
+from tests.api.docker.replay import Replay, read_transcript
 from tests.support.fakes.fake_node import FakeNode
 
 # Ids in the recorded requests and responses.

@@ -10,8 +10,8 @@ from itertools import count
 from pathlib import Path
 from socket import create_connection
 
+from tests.e2e.power.damaged_images import check_of, checked_files
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.damaged_images import check_of, checked_files
 
 HOST = "shop.test"
 VOLUME = "shop_ledger"

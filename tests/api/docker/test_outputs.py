@@ -6,7 +6,7 @@ from base64 import b64decode
 
 import pytest
 
-from tests.api.replay import read_transcript
+from tests.api.docker.replay import read_transcript
 from tests.support.commands.docker_cli import DockerCli, Result
 from tests.support.fakes.fake_node import FakeNode
 

@@ -13,29 +13,25 @@ from core.clock import Clock
 from core.errors import FailedPrecondition
 from core.faults import keep_all_running, keep_running
 from core.model import (
-    ImageOrders,
     IngressAck,
-    IngressChange,
-    IngressState,
     NetworkAck,
-    NetworkUpdate,
     PublishedPorts,
     SecretOrConfig,
     SecretOrConfigKey,
     Task,
     TaskState,
     TaskStatus,
-    VolumeOrders,
 )
-from core.model.routing import RouterChange, RouterProxy
+from core.model.routing import RouterProxy
 from core.timing import AgentTiming, Timeouts
-from core.transport.port_table import PortTable
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 from worker.database import Database
 from worker.executor import Controller, Executor
 from worker.executor.secrets_and_configs import SecretsAndConfigs
+from worker.feeds.follower import Follower
 from worker.feeds.networks import NetworksFollower
+from worker.feeds.orders import ImagesFollower, VolumesFollower
 from worker.feeds.ports import PortsFollower
 from worker.feeds.router import RouterFollower
 from worker.images import Images
@@ -102,13 +98,15 @@ class Agent:
         self._reporter = Reporter()
         self._worker = Worker(executor, database, self._reporter, clock)
         self._ports = PortsFollower(published_ports)
-        self._port_table = PortTable()
         own_networks: Networks = networks or NoNetworks()
         self._networks = NetworksFollower(own_networks)
         self._router = RouterFollower(proxy, self._networks.applied) if proxy is not None else None
         self._streams = streams
-        self._volumes = volumes
-        self._images = images
+        self._followers: list[Follower] = [self._ports, self._networks]
+        self._followers += [self._router] if self._router is not None else []
+        self._followers += [VolumesFollower(volumes)] if volumes is not None else []
+        self._followers += [ImagesFollower(images)] if images is not None else []
+        self._accepts_images = images is not None
         self._version = version
         self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors)
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
@@ -228,7 +226,7 @@ class Agent:
     async def _hold_session(self, addr: str, timeouts: Timeouts) -> None:
         self._timeouts = timeouts
         async with self._standbys.connect(addr, timeouts) as dispatcher:
-            self._session = Session(dispatcher, self, self._reporter, self._keeper.timing)
+            self._session = Session(dispatcher, self, self._followers, self._reporter, self._keeper.timing)
             try:
                 await self._session.run(self._registration(), timeouts.connection)
             finally:
@@ -250,7 +248,7 @@ class Agent:
             accepts_streams=True,
             accepts_ingress_changes=True,
             accepts_following=True,
-            accepts_images=self._images is not None,
+            accepts_images=self._accepts_images,
         )
 
     # The next methods implement `worker.session.session.Handler`.
@@ -305,43 +303,13 @@ class Agent:
     def on_released(self, task_ids: list[str]) -> None:
         self._worker.release(task_ids)
 
-    def on_ingress(self, state: IngressState) -> None:
-        assert self._session is not None
-        self._ports.offer(state, self._session.acknowledge)
-
-    def on_ingress_change(self, change: IngressChange) -> None:
-        if change.complete:
-            self._port_table = PortTable()
-        self._port_table.apply(change)
-        self.on_ingress(self._port_table.state(change.version))
-
-    def on_networks(self, update: NetworkUpdate) -> None:
-        assert self._session is not None
-        self._networks.offer(update, self._session.acknowledge_networks)
-
-    def on_router(self, change: RouterChange) -> None:
-        assert self._session is not None
-        if self._router is not None:
-            self._router.offer(change, self._session)
-
-    def on_volumes(self, orders: VolumeOrders) -> None:
-        assert self._session is not None
-        if self._volumes is not None:
-            self._volumes.offer(orders, self._session.report_volumes)
-
-    def on_images(self, orders: ImageOrders) -> None:
-        assert self._session is not None
-        if self._images is not None:
-            self._images.offer(orders, self._session.report_images)
-
     def on_invitation(self, invitation: StreamInvitation) -> None:
         if self._streams is not None:
             self._streams.accept(invitation)
 
     def ports_changed(self, ack: IngressAck) -> None:
         """Call this when another program has taken or freed a published port."""
-        if self._session is not None and self._connected:
-            self._session.acknowledge(ack)
+        self._ports.report(ack)
 
     def networks_changed(self, ack: NetworkAck) -> None:
         self._networks.report(ack)

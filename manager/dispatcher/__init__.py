@@ -1,4 +1,4 @@
-"""The leader's side of the agents' sessions: heartbeats, assignments, status reports and routes for published ports."""
+"""The leader's side of the agents' sessions: heartbeats, assignments, status reports and the interface of feeds."""
 
 from manager.dispatcher.dispatcher import Dispatcher
 from manager.dispatcher.orphans import Orphans

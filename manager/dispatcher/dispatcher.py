@@ -2,9 +2,8 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Generic
 
 from core.clock import Clock
 from core.errors import FailedPrecondition, NotLeader, Unavailable
@@ -12,14 +11,15 @@ from core.ids import IdSource
 from core.logs import logger
 from core.model import NodeDescription, Role
 from identity.model import NodeIdentity
-from manager.dispatcher.leader_term import LeaderTerm, OnTraffic
+from manager.dispatcher.feed import Feed
+from manager.dispatcher.leader_term import Feeds, LeaderTerm
 from manager.dispatcher.liveness import CatchUp
 from manager.dispatcher.nodes import is_registered
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.wake_queue import WakeQueue
-from manager.images.downloads import Downloader
 from manager.state.replicator import Replicator
 from manager.state.store import Store
+from proto.dispatcher_pb2 import Register
 from proto.streams_pb2 import StreamInvitation
 from raft import Leadership, Member
 
@@ -29,9 +29,9 @@ RELEASE_BATCH = 50
 would leave the leader idle."""
 
 
-class Dispatcher:
+class Dispatcher(Generic[Feeds]):
     """`on_suspicion` is called when the result of `is_suspect` may have changed. `timeout_factor` multiplies the
-    heartbeat period."""
+    heartbeat period. `new_feeds` is for LeaderTerm."""
 
     def __init__(
         self,
@@ -43,17 +43,16 @@ class Dispatcher:
         leadership: Callable[[], Leadership],
         on_suspicion: Callable[[], None],
         catch_up: CatchUp,
+        new_feeds: Callable[[Feed], Feeds],
         timeout_factor: int = 1,
-        downloader: Downloader | None = None,
-        on_traffic: OnTraffic = lambda node_id, traffic, now: None,
     ) -> None:
         self._store = store
         self._sessions: dict[str, AgentSession] = {}
         self._leadership = leadership
         self._standbys = Standbys()
-        self._term: LeaderTerm | None = None
+        self._term: LeaderTerm[Feeds] | None = None
         self._new_term = partial(
-            LeaderTerm,
+            LeaderTerm[Feeds],
             store,
             replicator,
             clock,
@@ -63,8 +62,7 @@ class Dispatcher:
             self._sessions,
             catch_up,
             timeout_factor,
-            downloader,
-            on_traffic,
+            new_feeds,
         )
 
     @property
@@ -81,22 +79,11 @@ class Dispatcher:
         session = self._sessions.get(node_id)
         return session is not None and session.role is Role.WORKER
 
-    async def until_connected(self, attachment_id: str) -> None:
-        """Wait until an attached container can be reached from all nodes of its networks, but at most 2 s."""
-        if self._term is not None:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(2):
-                    await self._term.networks.until_connected(attachment_id)
-
-    def pending_routes(self) -> frozenset[str]:
-        """Return the ids of the services whose routes, servers or certificates a running router has not confirmed.
-
-        All services with routes are pending while no router runs, and after a change of the router's settings. Raises
-        NotLeader.
-        """
+    def feeds(self) -> Feeds:
+        """Return the feeds of the present term. Raises NotLeader."""
         if self._term is None:
             raise self._not_leader()
-        return self._term.routers.pending()
+        return self._term.feeds
 
     def invite(self, node_id: str, invitation: StreamInvitation) -> None:
         """Send the invitation to the node. Raises the errors of LeaderApi.invite_node."""
@@ -148,13 +135,13 @@ class Dispatcher:
             raise
 
     async def register(
-        self, identity: NodeIdentity, description: NodeDescription, addr: str
-    ) -> tuple[LeaderTerm, AgentSession]:
+        self, identity: NodeIdentity, description: NodeDescription, addr: str, registration: Register
+    ) -> tuple[LeaderTerm[Feeds], AgentSession]:
         """Raises NotLeader, and the errors of LeaderTerm.register."""
         term = self._term
         if term is None:
             raise self._not_leader()
-        return term, await term.register(identity, description, addr)
+        return term, await term.register(identity, description, addr, registration)
 
     def _not_leader(self) -> NotLeader:
         return NotLeader(self._leadership().leader_addr)

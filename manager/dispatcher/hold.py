@@ -5,13 +5,12 @@ registrations, and would put all new tasks on the first nodes.
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable
 from contextlib import suppress
 
 from core.clock import SECOND, Clock
 from core.logs import logger
 from manager.dispatcher.liveness import Liveness
-from manager.dispatcher.session import AgentSession
 
 _CHECK = SECOND // 5
 """The time between two checks whether nodes are still connecting."""
@@ -20,13 +19,16 @@ log = logger("manager.dispatcher")
 
 
 class AssignmentHold:
-    """Call `begin` before the first session is opened. Call `release_later` after `Liveness.expect`."""
+    """Call `begin` before the first session is opened. Call `release_later` after `Liveness.expect`.
 
-    def __init__(self, liveness: Liveness, clock: Clock, sessions: Mapping[str, AgentSession]) -> None:
+    `send` gets the id of each node whose assignments were held back.
+    """
+
+    def __init__(self, liveness: Liveness, clock: Clock, send: Callable[[str], None]) -> None:
         self.is_active = False
         self._liveness = liveness
         self._clock = clock
-        self._sessions = sessions
+        self._send = send
         self._held: set[str] = set()
 
     def begin(self, nodes: int, standbys: int) -> None:
@@ -50,8 +52,8 @@ class AssignmentHold:
         held, self._held = self._held, set()
         if held:
             log.info("sending the waiting assignments", nodes=len(held), seconds=(self._clock.now() - begin) // SECOND)
-        for node_id in held & self._sessions.keys():
-            self._sessions[node_id].send_assignments()
+        for node_id in held:
+            self._send(node_id)
 
     async def _wait_for_nodes(self) -> None:
         """Wait until all nodes have connected, or none has connected for a heartbeat period."""

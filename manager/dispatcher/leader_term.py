@@ -3,75 +3,51 @@
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
+from typing import Generic, TypeVar
 
 from core.clock import SECOND, Clock
-from core.codec import decode, encode
-from core.docker import images
+from core.codec import encode
 from core.errors import InvalidArgument, PyswarmError, Removed, Unavailable
 from core.ids import IdSource
-from core.levels import LEVEL
 from core.logs import logger
 from core.model import (
     Cluster,
-    ImageOrders,
-    IngressAck,
-    NetworkAck,
     Node,
     NodeDescription,
     NodeState,
-    PublishMode,
     Role,
     Task,
-    TaskState,
-    VolumeOrders,
 )
-from core.model.routing import RouteError, RouterAck, RouterTraffic
-from core.settings.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
-from manager.allocator import tunnels
 from manager.dispatcher import nodes
-from manager.dispatcher.hold import AssignmentHold
+from manager.dispatcher.feed import Feed, Session, Term
 from manager.dispatcher.info import cluster_info, cluster_timing, session_info
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.reports import read_report
 from manager.dispatcher.session import AgentSession
+from manager.dispatcher.task_feed import TaskFeed
 from manager.dispatcher.wake_queue import WakeQueue
-from manager.dispatcher.writes import OBJECT_SIZE, NodeWriter, ReportWriter, WriteQueue
-from manager.images.cache import is_cache_on, switches_cache
-from manager.images.downloads import Downloader, ImageDownloads
-from manager.images.node_orders import ImageChanges
-from manager.images.orders import record_status
-from manager.networks.acks import GRACE, AckTimer
-from manager.networks.ingress_state import IngressTable
-from manager.networks.network_feed import NetworkSync
-from manager.networks.port_feed import IngressBroadcast
-from manager.queries.nodes import has_feature
-from manager.routing.feed import RouterSync
+from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, ReportWriter, WriteQueue
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, EventKind, Store
-from manager.state.store.level import level_of
-from manager.state.version_skew import unsupported_ports
-from manager.storage.feed import concerned_nodes, read_volumes, with_volumes
-from manager.storage.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
-from proto import model_pb2
 from raft import Member
 
 _ROLE_LIMIT = 5.0
 """Seconds within which a demoted node must reconnect with its new certificate."""
 
-OnTraffic = Callable[[str, RouterTraffic, int], None]
-"""Receives a node's id, its report and the time."""
+Feeds = TypeVar("Feeds", bound=Sequence[Feed])
 
 log = logger("manager.dispatcher")
 
 
-class LeaderTerm:
+class LeaderTerm(Generic[Feeds]):
     """Call `run` right after the creation, so that no change of the store is missed.
 
     The open sessions are stored in `sessions`; the keys are node ids. `on_suspicion` is called when the set of suspect
-    nodes changes. The connection of a suspect node is broken. `number` is the Raft term.
+    nodes changes. The connection of a suspect node is broken. `new_feeds` gets the feed of tasks, and returns all feeds
+    in their order. `number` is the Raft term.
     """
 
     def __init__(
@@ -85,8 +61,7 @@ class LeaderTerm:
         sessions: dict[str, AgentSession],
         catch_up: CatchUp,
         timeout_factor: int,
-        downloader: Downloader | None,
-        on_traffic: OnTraffic,
+        new_feeds: Callable[[Feed], Feeds],
         number: int,
     ) -> None:
         self._number = number
@@ -99,29 +74,17 @@ class LeaderTerm:
         self._timeout_factor = timeout_factor
         self._writes = WriteQueue(replicator)
         self._reports = ReportWriter(self._writes)
-        self._certificates = NodeWriter(store, self._writes)
-        self._port_errors = NodeWriter(store, self._writes)
-        self._network_errors = NodeWriter(store, self._writes)
-        self._tunnels = NodeWriter(store, self._writes)
-        self._switches = NodeWriter(store, self._writes)
-        self._route_errors = NodeWriter(store, self._writes)
-        self._volumes = NodeWriter(store, self._writes)
-        self._states = NodeWriter(store, self._writes)
+        self._nodes = NodeWriter(store, self._writes)
         self.liveness = Liveness(cluster_timing(store, timeout_factor))
         self._cluster = cluster_info(store, members(), self.liveness.timing)
         self._registrations = RegistrationLimit()
-        self._ingress = IngressTable(store, store.index)
         self._wake_queue = WakeQueue()
-        self._broadcast = IngressBroadcast(self._ingress, sessions)
-        call_later = asyncio.get_running_loop().call_later
-        self._drain = AckTimer(clock, call_later, GRACE, self._touch_task)
-        """Delays the stop of tasks until no node sends new connections to their published ports."""
-        self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task, self._allow_switch)
-        self.routers = RouterSync(store, sessions, self._touch_task)
-        self._on_traffic = on_traffic
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
-        self._hold = AssignmentHold(self.liveness, clock, sessions)
-        self._downloads = ImageDownloads(store, replicator, clock, ids, downloader, self._send_all_images)
+        call_later = asyncio.get_running_loop().call_later
+        term = Term(store, clock, call_later, sessions, self._release, self._nodes.update, self._write_report)
+        self._tasks = TaskFeed(term, self.liveness)
+        self.feeds = self._tasks.conditions = new_feeds(self._tasks)
+        self._receivers = {body: receive for feed in self.feeds for body, receive in feed.receivers.items()}
         self._ended = False
 
     async def run(self, standbys: Collection[str]) -> None:
@@ -133,18 +96,18 @@ class LeaderTerm:
                 group.create_task(self._adopt_nodes(standbys))
                 group.create_task(self._refresh_periodically())
                 group.create_task(self._monitor.run())
-                group.create_task(self._broadcast.run())
         finally:
             self._ended = True
             unwatch()
-            self._downloads.close()
-            self._drain.close()
-            self.networks.close()
+            for feed in self.feeds:
+                feed.close()
 
     # Sessions
 
-    async def register(self, identity: NodeIdentity, description: NodeDescription, addr: str) -> AgentSession:
-        """Open a session, and close the node's previous session.
+    async def register(
+        self, identity: NodeIdentity, description: NodeDescription, addr: str, registration: pb.Register
+    ) -> AgentSession:
+        """Open a session, and close the node's previous session. `description` and `addr` are checked already.
 
         Raises Unavailable if the node registers too often, and NotFound or Removed if the node is not in the cluster.
         Also raises the errors of `Replicator.update`.
@@ -171,12 +134,14 @@ class LeaderTerm:
         node = self._store.node(node_id)
         if node is None:
             raise Removed(node_id)
-        session = AgentSession(self._ids(), node_id, identity.role, self._number, self._wake_queue)
+        session = AgentSession(self._ids(), node_id, identity.role, self._number, self.feeds, self._wake_queue)
+        session.accepts_streams = registration.accepts_streams
+        session.accepts_following = registration.accepts_following
         self._close(node_id, Unavailable(f"node {node_id} has opened another session"))
         self._sessions[node_id] = session
         session.send_info(session_info(self._cluster, node))
-        if node.route_errors and not self.routers.has_router(node_id):
-            self._set_route_errors(node_id, ())
+        for feed in self.feeds:
+            feed.open(session, registration)
         if self.liveness.is_suspect(node_id):
             self.liveness.reconnected(node_id)
             self._on_suspicion()
@@ -194,7 +159,7 @@ class LeaderTerm:
 
     def standby_ended(self, node_id: str) -> None:
         """Record that the node's standby session has ended without a registration. The node gets no new tasks."""
-        self._states.update(node_id, partial(nodes.as_unknown, has_connected=self.liveness.has_connected))
+        self._nodes.update(node_id, "state", lambda _, node: nodes.as_unknown(node, self.liveness.has_connected))
 
     def receive(self, session: AgentSession, message: pb.AgentMessage) -> None:
         """Raises InvalidArgument and PermissionDenied."""
@@ -205,57 +170,12 @@ class LeaderTerm:
             case "status":
                 statuses = read_report(message.status, session.node_id, self._store)
                 self._reports.add(session, message.status.sequence, statuses)
-            case "ingress_ack":
-                self._receive_ingress_ack(session.node_id, decode(IngressAck, message.ingress_ack))
-            case "network_ack":
-                self._receive_network_ack(session.node_id, decode(NetworkAck, message.network_ack))
-            case "router_ack":
-                self._receive_router_ack(session.node_id, decode(RouterAck, message.router_ack))
-            case "router_traffic":
-                self._on_traffic(session.node_id, decode(RouterTraffic, message.router_traffic), self._clock.now())
             case "certificate":
                 self._receive_certificate(session.node_id, message.certificate)
-            case "volumes":
-                self._volumes.update(session.node_id, partial(with_volumes, report=read_volumes(message.volumes)))
-            case "images":
-                self._receive_images(session, message.images)
             case "register":
                 raise InvalidArgument("this session is already registered: open a new session")
-
-    def next_assignments(self, session: AgentSession) -> list[pb.Assignments]:
-        if self._hold.is_active and any(self._store.tasks_of_node(session.node_id)):
-            self._hold.add(session.node_id)
-            return []
-        return session.assignments.next(self._store, self._is_released, self._is_connected, self.routers.is_draining)
-
-    def next_volumes(self, session: AgentSession) -> VolumeOrders | None:
-        """Return None if the node or the cluster is too old for volumes."""
-        node = self._store.node(session.node_id)
-        if node is None or not has_feature(node, HOMES) or level_of(self._store) < SINCE:
-            return None
-        return orders_for(self._store, node.id)
-
-    def next_images(self, session: AgentSession) -> ImageOrders | None:
-        """Return the changes since the last call; None if the node or the cluster is too old for images."""
-        if not session.images.is_accepted or level_of(self._store) < images.SINCE:
-            return None
-        return session.images.next(self._store, session.sent_volumes, self._downloads.find)
-
-    def _send_all_images(self) -> None:
-        for session in self._sessions.values():
-            session.send_images(is_broadcast=True)
-
-    def next_ports(self, session: AgentSession) -> pb.DispatcherMessage | None:
-        """Return the changes of the published ports since the last call."""
-        return session.ports.next(self._ingress, self._store.tasks_of_node(session.node_id))
-
-    def next_networks(self, session: AgentSession) -> list[bytes]:
-        """Return serialized NetworkUpdates with the changes since the last call."""
-        return self.networks.next_updates(session)
-
-    def next_router(self, session: AgentSession) -> list[pb.DispatcherMessage]:
-        """Return the changes of the router state since the last call; none for a node without a router."""
-        return self.routers.next_messages(session)
+            case str(body) if body in self._receivers:
+                self._receivers[body](session, getattr(message, body))
 
     def _close(self, node_id: str, error: PyswarmError) -> None:
         session = self._sessions.pop(node_id, None)
@@ -264,68 +184,36 @@ class LeaderTerm:
 
     # Messages about the node itself
 
-    def _receive_ingress_ack(self, node_id: str, ack: IngressAck) -> None:
-        self._drain.acked(node_id, ack.version)
-        node = self._store.node(node_id)
-        level = node.description.level if node is not None and node.description is not None else LEVEL
-        published = self._ingress.published_ports() if ack.errors or level < LEVEL else set()
-        errors = [error for error in ack.errors if error.binding in published]
-        errors += unsupported_ports(level, published)
-        self._port_errors.update(node_id, partial(nodes.with_port_errors, errors=errors))
-
-    def _receive_network_ack(self, node_id: str, ack: NetworkAck) -> None:
-        if ack.tunnel is not None:
-            tunnels.check_report(self._store, node_id, ack.tunnel)
-        self._tunnels.update_with_view(node_id, partial(tunnels.with_report, report=ack.tunnel))
-        self.networks.acked(node_id, ack.version)
-        errors = [error for error in ack.errors if self._store.network(error.network_id) is not None]
-        self._network_errors.update(node_id, partial(nodes.with_network_errors, errors=errors))
-
-    def _allow_switch(self, node_id: str, next_key: bytes) -> None:
-        self._switches.update(node_id, partial(tunnels.with_switch, next_key=next_key))
-
-    def _receive_router_ack(self, node_id: str, ack: RouterAck) -> None:
-        if self.routers.has_router(node_id):
-            self.routers.acked(node_id, ack)
-            self._set_route_errors(node_id, ack.errors)
-
-    def _set_route_errors(self, node_id: str, errors: Sequence[RouteError]) -> None:
-        self._route_errors.update(node_id, partial(nodes.with_route_errors, errors=errors))
-
-    def _receive_images(self, session: AgentSession, report: model_pb2.NodeImages) -> None:
+    def _write_report(self, session: Session, decide: Decide, size: int) -> None:
         def close_after_failure(write: "asyncio.Future[None]") -> None:
             if isinstance(error := write.exception(), PyswarmError):
-                session.close(Unavailable(f"the report about images was not stored: {error.message}"))
+                session.close(Unavailable(f"the node's report was not stored: {error.message}"))
 
-        for image, status in session.images.receive(self._store, report):
-            decide = partial(record_status, node_id=session.node_id, status=status)
-            self._writes.submit(decide, encode(image).ByteSize(), urgent=True).add_done_callback(close_after_failure)
-        session.send_images()
+        self._writes.submit(decide, size, urgent=True).add_done_callback(close_after_failure)
 
     def _receive_certificate(self, node_id: str, held: pb.HeldCertificate) -> None:
         if max(len(held.issuer), len(held.trust_root)) > nodes.DIGEST:
             raise InvalidArgument(f"a certificate digest has at most {nodes.DIGEST} characters")
-        change = partial(nodes.with_certificate, issuer=held.issuer, trust_root=held.trust_root)
-        self._certificates.update(node_id, change)
+        issuer, root = held.issuer, held.trust_root
+        self._nodes.update(node_id, "certificate", lambda _, node: nodes.with_certificate(node, issuer, root))
 
     # Missed heartbeats
 
     async def _adopt_nodes(self, standbys: Collection[str]) -> None:
         alive = [node.id for node in self._store.nodes() if node.status.state is not NodeState.DOWN]
-        stopping = [task.id for task in self._store.tasks() if _is_stopping(task)]
-        self._drain.begin(self._ingress.version, stopping, alive)
-        self.networks.adopt(alive)
-        self._hold.begin(nodes=len(alive), standbys=len(standbys))
+        for feed in self.feeds:
+            feed.begin(alive)
+        self._tasks.hold.begin(nodes=len(alive), standbys=len(standbys))
         await self._monitor.expect(alive, standbys)
-        await self._hold.release_later()
+        await self._tasks.hold.release_later()
 
     def _heartbeats_missed(self, node_id: str) -> None:
         self._close(node_id, Unavailable("the node's heartbeats did not arrive in time"))
         self._node_left(node_id)
 
     def _node_left(self, node_id: str) -> None:
-        self._drain.node_left(node_id)
-        self.networks.node_left(node_id)
+        for feed in self.feeds:
+            feed.node_left(node_id)
 
     # Changes of the store
 
@@ -334,35 +222,16 @@ class LeaderTerm:
         for event in commit.events:
             item = event.object
             if isinstance(item, Task):
-                if item.node_id in self._sessions:
-                    self._sessions[item.node_id].touch(item.id)
-                    if images.images_of(item.spec) or is_cache_on(self._store):
-                        self._sessions[item.node_id].send_images()
-                continue
-            for node_id in concerned_nodes(self._store, event):
-                if node_id in self._sessions:
-                    self._sessions[node_id].send_volumes()
-            if isinstance(item, Node):
+                self._tasks.touch(item)  # before the feeds wake other nodes
+            elif isinstance(item, Node):
                 self._node_changed(event, item)
                 cluster_changed = cluster_changed or event.kind is not EventKind.UPDATE
             else:
                 cluster_changed = cluster_changed or isinstance(item, Cluster)
         if cluster_changed:
             self._refresh_cluster()
-        if any(map(switches_cache, commit.events)):
-            self._send_all_images()
-        if (changes := ImageChanges(self._store, commit.events)).ids:
-            for node_id, session in self._sessions.items():
-                if session.images.note(changes):
-                    session.send_images(is_broadcast=node_id not in changes.holders)
-        change = self._ingress.observe(self._store, commit.events, commit.index)
-        if change.is_new:
-            self._broadcast.changed()
-        if change.stopping:
-            self._drain.begin(self._ingress.version, change.stopping, self._sessions)
-        self.networks.store_changed(commit)
-        for node_id in self.routers.store_changed(commit):
-            self._set_route_errors(node_id, ())
+        for feed in self.feeds:
+            feed.observe(commit)
 
     def _node_changed(self, event: Event, node: Node) -> None:
         if event.kind is EventKind.DELETE:
@@ -398,27 +267,6 @@ class LeaderTerm:
             if node is not None:
                 session.send_info(session_info(cluster, node), is_broadcast=True)
 
-    # Waiting tasks
-
-    def _is_connected(self, task: Task) -> bool:
-        return self.networks.is_connected(task) and self.routers.may_start(task)
-
-    def _is_released(self, task: Task) -> bool:
-        """Return whether the task has to stop and gets no new connections from other nodes."""
-        draining = self._drain.is_waiting(task.id) or self.networks.is_draining(task) or self.routers.is_draining(task)
-        return task.desired_state >= TaskState.SHUTDOWN and not draining
-
-    def _touch_task(self, task_id: str) -> None:
-        """Send the task to its agent again, because the task may now start or stop."""
-        task = self._store.task(task_id)
-        if task is not None and task.node_id in self._sessions:
-            self._sessions[task.node_id].touch(task_id)
-
-
-def _is_stopping(task: Task) -> bool:
-    """Return whether `task` runs, must stop, and has published ports.
-
-    Other nodes may still send connections to these ports.
-    """
-    published = any(port.publish_mode is PublishMode.INGRESS for port in task.ports)
-    return published and task.status.state is TaskState.RUNNING and task.desired_state >= TaskState.SHUTDOWN
+    def _release(self, task_id: str) -> None:
+        if (task := self._store.task(task_id)) is not None:
+            self._tasks.touch(task)

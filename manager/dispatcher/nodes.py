@@ -2,16 +2,14 @@
 
 import ipaddress
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import replace
-from itertools import islice
 from urllib.parse import unquote
 
 from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
-from core.model import NetworkError, Node, NodeDescription, NodeState, NodeStatus, PortError
-from core.model.routing import RouteError
+from core.model import Node, NodeDescription, NodeState, NodeStatus
 from core.text import has_control_characters
 from manager.state.store import Transaction
 from proto import dispatcher_pb2 as pb
@@ -22,9 +20,6 @@ DIGEST = 64
 """The length of a SHA-256 digest in hexadecimal."""
 MAX_TEXT = 300
 """The maximum length of an error message from a node, in characters."""
-MAX_PORT_ERRORS = 200
-MAX_NETWORK_ERRORS = 100
-MAX_ROUTE_ERRORS = 100
 NOT_CONNECTED = "a new leader waits for the node to connect"
 _HOST_NAME = re.compile(
     r"(?=.{1,253}$)[0-9A-Za-z]([0-9A-Za-z-]*[0-9A-Za-z])?(\.[0-9A-Za-z]([0-9A-Za-z-]*[0-9A-Za-z])?)*"
@@ -87,23 +82,6 @@ def with_certificate(node: Node, issuer: str, trust_root: str) -> Node:
     if node.description is None:
         return node
     return replace(node, description=replace(node.description, certificate_issuer=issuer, trust_root=trust_root))
-
-
-def with_port_errors(node: Node, errors: Iterable[PortError]) -> Node:
-    kept = {error.binding: replace(error, message=error.message[:MAX_TEXT]) for error in errors}
-    return replace(node, port_errors=tuple(islice(kept.values(), MAX_PORT_ERRORS)))
-
-
-def with_network_errors(node: Node, errors: Iterable[NetworkError]) -> Node:
-    messages = {error.network_id: error.message[:MAX_TEXT] for error in errors}
-    kept = islice(messages.items(), MAX_NETWORK_ERRORS)
-    return replace(node, network_errors=tuple(NetworkError(network_id, message) for network_id, message in kept))
-
-
-def with_route_errors(node: Node, errors: Iterable[RouteError]) -> Node:
-    messages = {error.id[:DIGEST]: error.message[:MAX_TEXT] for error in errors}
-    kept = sorted(messages.items())[:MAX_ROUTE_ERRORS]  # an error of the whole router comes first
-    return replace(node, route_errors=tuple(RouteError(*item) for item in kept))
 
 
 def update(tx: Transaction, node_id: str, change: Callable[[Node], Node]) -> None:

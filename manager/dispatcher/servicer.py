@@ -3,8 +3,8 @@ statuses."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable
+from typing import Any
 
-from core import host_addresses
 from core.errors import DeadlineExceeded, Internal, InvalidArgument, PyswarmError
 from core.logs import logger
 from core.transport.batching import unbatch
@@ -24,7 +24,7 @@ log = logger("manager.dispatcher")
 
 
 class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
-    def __init__(self, dispatcher: Dispatcher, logs: LogBroker) -> None:
+    def __init__(self, dispatcher: Dispatcher[Any], logs: LogBroker) -> None:
         self._dispatcher = dispatcher
         self._logs = logs
 
@@ -41,24 +41,18 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
             if first.standby:
                 second = asyncio.ensure_future(anext(requests, None))
                 await self._dispatcher.stand_by(identity.node_id, description, addr, second)
-            term, session = await self._dispatcher.register(identity, description, addr)
+            term, session = await self._dispatcher.register(identity, description, addr, first)
         except BaseException:
             if second is not None:
                 second.cancel()
             raise
-        session.accepts_streams = first.accepts_streams
-        session.accepts_following = first.accepts_following
-        session.assignments.has_tasks = first.has_tasks
-        session.images.is_accepted = first.accepts_images
-        session.ports.accepts_changes = first.accepts_ingress_changes
-        session.ports.accepts_host_addresses = description.level >= host_addresses.SINCE
         # A second message that has arrived already only asked for a response.
         reading = anext(requests, None) if second is None or second.done() else second
         reader = asyncio.create_task(_read(term, session, reading, requests))
         del first, second, reading, description  # free their memory, because a session can last for months
         self._logs.session_opened(session)
         try:
-            async for message in session.messages(term):
+            async for message in session.messages():
                 yield message
                 del message  # free its memory while the session waits
         finally:
@@ -96,7 +90,7 @@ async def _first(requests: AsyncIterator[pb.AgentMessage]) -> pb.Register:
 
 
 async def _read(
-    term: LeaderTerm,
+    term: LeaderTerm[Any],
     session: AgentSession,
     reading: Awaitable[pb.AgentMessage | None],
     requests: AsyncIterator[pb.AgentMessage],

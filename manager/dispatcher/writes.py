@@ -9,12 +9,13 @@ from functools import partial
 from core.codec import encode
 from core.errors import PyswarmError, ResourceExhausted, Unavailable
 from core.logs import logger
-from core.model import Node, TaskStatus
+from core.model import TaskStatus
 from manager.dispatcher import nodes
+from manager.dispatcher.feed import ChangeNode
 from manager.dispatcher.reports import record_statuses, size_of
 from manager.dispatcher.session import AgentSession
 from manager.state.replicator import Replicator
-from manager.state.store import Store, Transaction, View
+from manager.state.store import Store, Transaction
 
 MAX_SIZE = 96 << 10
 """The maximum estimated size of several changes that are written together, in bytes."""
@@ -129,45 +130,43 @@ log = logger("manager.dispatcher")
 class NodeWriter:
     """Writes the changes that agents report about their own nodes.
 
-    For each node, only the newest of the waiting changes is written. The writes are urgent like registrations, so that
-    both keep their order.
+    The writes are urgent like registrations, so that both keep their order.
     """
 
     def __init__(self, store: Store, writes: WriteQueue) -> None:
         self._store = store
         self._writes = writes
-        self._writing: set[str] = set()
-        self._waiting: dict[str, Callable[[View, Node], Node]] = {}
+        self._writing: set[tuple[str, str]] = set()
+        self._waiting: dict[tuple[str, str], ChangeNode] = {}
 
-    def update(self, node_id: str, change: Callable[[Node], Node]) -> None:
-        """Write the result of `change`. After a failure, the node reports the change again in its next session."""
-        self.update_with_view(node_id, lambda _, node: change(node))
+    def update(self, node_id: str, topic: str, change: ChangeNode) -> None:
+        """Write the result of `change`. It replaces a change with the same topic that still waits.
 
-    def update_with_view(self, node_id: str, change: Callable[[View, Node], Node]) -> None:
-        """Like `update`, for a change that depends on other objects."""
-        self._waiting[node_id] = change
-        if node_id not in self._writing:
-            self._write(node_id)
+        After a failure, the node reports the change again in its next session.
+        """
+        self._waiting[node_id, topic] = change
+        if (node_id, topic) not in self._writing:
+            self._write(node_id, topic)
 
-    def _write(self, node_id: str) -> None:
-        change = self._waiting.pop(node_id, None)
+    def _write(self, node_id: str, topic: str) -> None:
+        change = self._waiting.pop((node_id, topic), None)
         node = self._store.node(node_id)
         if change is None or node is None or (changed := change(self._store, node)) == node:
             return
-        self._writing.add(node_id)
+        self._writing.add((node_id, topic))
 
         def decide(tx: Transaction) -> None:
             nodes.update(tx, node_id, partial(change, tx))
 
         write = self._writes.submit(decide, encode(changed).ByteSize(), urgent=True)
-        write.add_done_callback(partial(self._written, node_id))
+        write.add_done_callback(partial(self._written, node_id, topic))
 
-    def _written(self, node_id: str, write: "asyncio.Future[None]") -> None:
-        self._writing.discard(node_id)
+    def _written(self, node_id: str, topic: str, write: "asyncio.Future[None]") -> None:
+        self._writing.discard((node_id, topic))
         error = write.exception()
         if error is not None:
             log.warning("the change of a node was not written", node=node_id, error=str(error))
-        self._write(node_id)
+        self._write(node_id, topic)
 
 
 class ReportWriter:

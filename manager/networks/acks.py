@@ -6,12 +6,12 @@ connections. Each change has a version, and a node that acknowledges a version h
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Protocol
 
-from core.clock import MILLISECOND, SECOND, Clock
+from core.clock import MILLISECOND, SECOND
 from core.logs import logger
+from manager.dispatcher.feed import Term, Timer
 
 GRACE = 20 * MILLISECOND
 """The time (ns) from the last acknowledgement until a task stops.
@@ -101,21 +101,13 @@ class Acks:
             round_.due = min(round_.due, now + self._grace)
 
 
-class Timer(Protocol):
-    def cancel(self) -> None: ...
-
-
-CallLater = Callable[[float, Callable[[], None]], Timer]
-"""Like asyncio's `call_later`."""
-
-
 class AckTimer:
-    """Calls `on_release` with the id of each task that need not wait any longer."""
+    """Releases each task that need not wait any longer."""
 
-    def __init__(self, clock: Clock, call_later: CallLater, grace: int, on_release: Callable[[str], None]) -> None:
-        self._clock = clock
-        self._call_later = call_later
-        self._on_release = on_release
+    def __init__(self, term: Term, grace: int) -> None:
+        self._clock = term.clock
+        self._call_later = term.call_later
+        self._on_release = term.release
         self._acks = Acks(grace)
         self._timer: Timer | None = None
         self._next_release = asyncio.Event()

@@ -1,16 +1,24 @@
 """Sends each node the changes of its networks. Tasks start and stop after the nodes have applied the changes."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Collection, Iterable
+from dataclasses import replace
 from functools import partial
-from typing import Protocol
+from itertools import islice
+from weakref import WeakKeyDictionary
 
-from core.clock import MILLISECOND, SECOND, Clock
-from core.model import Service, Task
-from manager.networks.acks import GRACE, AckTimer, CallLater, Timer
+from core.clock import MILLISECOND, SECOND
+from core.codec import decode
+from core.model import NetworkAck, NetworkError, Node, Service, Task
+from manager.allocator import tunnels
+from manager.dispatcher.feed import Feed, Session, Term, Timer
+from manager.dispatcher.nodes import MAX_TEXT
+from manager.networks.acks import GRACE, AckTimer
 from manager.networks.key_rotation import KeyRotations
 from manager.networks.network_state import Effect, NetworkTable, NodeNetworks
-from manager.state.store import Commit, EventKind, Store
+from manager.state.store import Commit, EventKind
+from proto import dispatcher_pb2 as pb
+from proto import model_pb2
 
 BROADCAST_PAUSE = 2 * MILLISECOND
 """The time (ns) between two broadcasts, for each receiver of the first: 2 s for 1,000 nodes. A broadcast sends
@@ -19,51 +27,29 @@ ROTATION_PAUSE = 0.05
 """The minimum time (s) between two searches for a node that may switch its key."""
 NEW_SERVICE_DELAY = 0.05
 """How long (s) a new service's names wait for its first tasks, so that nodes apply one update instead of two."""
+MAX_NETWORK_ERRORS = 100
 
 
-class Session(Protocol):
-    """The part of an agent's session (its connection to the leader) that sends networks."""
-
-    @property
-    def networks(self) -> NodeNetworks: ...
-
-    def send_networks(self, is_broadcast: bool = False) -> None: ...
-
-
-class NetworkSync:
-    """Each new leader creates a new NetworkSync. `on_release` gets the id of each task that may start or stop now.
-
-    `on_switch` gets the id and the next key of each node that may switch to this key.
-    """
-
-    def __init__(
-        self,
-        store: Store,
-        clock: Clock,
-        call_later: CallLater,
-        sessions: Mapping[str, Session],
-        on_release: Callable[[str], None],
-        on_switch: Callable[[str, bytes], None],
-    ) -> None:
-        self._store = store
-        self._sessions = sessions
-        self._table = NetworkTable(store, store.index)
-        self._clock = clock
-        self._call_later = call_later
+class NetworkFeed(Feed):
+    def __init__(self, term: Term) -> None:
+        super().__init__(term)
+        self.receivers = {"network_ack": self._receive}
+        self._store, self._clock, self._call_later = term.store, term.clock, term.call_later
+        self._sessions = term.sessions
+        self._sent: WeakKeyDictionary[Session, NodeNetworks] = WeakKeyDictionary()
+        self._table = NetworkTable(term.store, term.store.index)
         self._broadcast_at = 0
         """The earliest time (ns) of the next broadcast."""
-        self._receivers: set[str] = set()
+        self._audience: set[str] = set()
         """The ids of the nodes that receive the next broadcast if they are connected."""
         self._broadcast_timer: Timer | None = None
-        self._starting = AckTimer(clock, call_later, 0, on_release)
-        self._stopping = AckTimer(clock, call_later, GRACE, on_release)
-        self._rotations = KeyRotations(store, self._table, clock.now())
-        self._on_switch = on_switch
+        self._starting = AckTimer(term, 0)
+        self._stopping = AckTimer(term, GRACE)
+        self._rotations = KeyRotations(term.store, self._table, term.clock.now())
         self._store_has_changed = asyncio.Event()
         self._rotation_timer: Timer | None = None
 
-    def adopt(self, alive: Iterable[str]) -> None:
-        """After an election, delay the start and stop of tasks until the `alive` nodes have applied earlier changes."""
+    def begin(self, alive: Collection[str]) -> None:
         self._wait(self._table.begun, alive)
 
     def close(self) -> None:
@@ -73,14 +59,14 @@ class NetworkSync:
             if timer is not None:
                 timer.cancel()
 
-    def store_changed(self, commit: Commit) -> None:
+    def observe(self, commit: Commit) -> None:
         effect = self._table.observe(self._store, commit.events, commit.index)
         if effect.nodes and all(e.kind is EventKind.CREATE and isinstance(e.object, Service) for e in commit.events):
             self._call_later(NEW_SERVICE_DELAY, partial(self._send, effect.nodes))
         else:
             self._send(effect.nodes)
-        self._receivers |= effect.others
-        if self._receivers and self._broadcast_timer is None:
+        self._audience |= effect.others
+        if self._audience and self._broadcast_timer is None:
             delay = max(0, self._broadcast_at - self._clock.now()) / SECOND
             self._broadcast_timer = self._call_later(delay, self._broadcast)
         self._wait(effect, self._sessions)
@@ -99,11 +85,13 @@ class NetworkSync:
         self._starting.node_left(node_id)
         self._stopping.node_left(node_id)
 
-    def next_updates(self, session: Session) -> list[bytes]:
-        """Return the changes of the node's networks since the last call, as serialized NetworkUpdates."""
-        return session.networks.next(self._table)
+    def open(self, session: Session, registration: pb.Register) -> None:
+        self._sent[session] = NodeNetworks(session.node_id)
 
-    def is_connected(self, task: Task) -> bool:
+    def next(self, session: Session) -> list[pb.DispatcherMessage]:
+        return [pb.DispatcherMessage(networks=update) for update in self._sent[session].next(self._table)]
+
+    def may_start(self, task: Task) -> bool:
         """Return whether the task has addresses, and all nodes of its networks have them and its node's key."""
         return bool(task.addresses) and not (self._starting.is_waiting(task.id) or self._table.waits_for_key(task.id))
 
@@ -114,13 +102,25 @@ class NetworkSync:
             await self._store_has_changed.wait()
         await self._starting.until_released(attachment_id)
 
-    def is_draining(self, task: Task) -> bool:
-        """Return whether nodes may still send new connections to the task."""
-        return self._stopping.is_waiting(task.id)
+    def may_stop(self, task: Task) -> bool:
+        return not self._stopping.is_waiting(task.id)
+
+    def _receive(self, session: Session, message: model_pb2.NetworkAck) -> None:
+        ack, node_id = decode(NetworkAck, message), session.node_id
+        if ack.tunnel is not None:
+            tunnels.check_report(self._store, node_id, ack.tunnel)
+        self.term.update_node(node_id, "tunnel", partial(tunnels.with_report, report=ack.tunnel))
+        self.acked(node_id, ack.version)
+        errors = [error for error in ack.errors if self._store.network(error.network_id) is not None]
+        self.term.update_node(node_id, "network errors", lambda _, node: with_network_errors(node, errors))
+
+    def allow_switch(self, node_id: str, next_key: bytes) -> None:
+        """Let the node switch its tunnel to this key."""
+        self.term.update_node(node_id, "switch", lambda _, node: tunnels.with_switch(node, next_key))
 
     def _send(self, node_ids: set[str]) -> None:
         for node_id in sorted(node_ids & self._sessions.keys()):
-            self._sessions[node_id].send_networks()
+            self._sessions[node_id].send(self)
 
     def _check_rotations_soon(self) -> None:
         if self._rotations.is_active and self._rotation_timer is None:
@@ -129,18 +129,24 @@ class NetworkSync:
     def _check_rotations(self) -> None:
         self._rotation_timer = None
         if (switch := self._rotations.next_switch(self._clock.now())) is not None:
-            self._on_switch(*switch)
+            self.allow_switch(*switch)
         if self._rotations.is_switching(self._clock.now()):  # no event follows if the node fails to switch
             self._check_rotations_soon()
 
     def _broadcast(self) -> None:
         self._broadcast_timer = None
-        receivers, self._receivers = sorted(self._receivers & self._sessions.keys()), set()
+        receivers, self._audience = sorted(self._audience & self._sessions.keys()), set()
         self._broadcast_at = self._clock.now() + BROADCAST_PAUSE * len(receivers)
         for node_id in receivers:
-            self._sessions[node_id].send_networks(is_broadcast=True)
+            self._sessions[node_id].send(self, is_broadcast=True)
 
     def _wait(self, effect: Effect, alive: Iterable[str]) -> None:
         for timer, waiting in ((self._starting, effect.starting), (self._stopping, effect.stopping)):
             for networks, task_ids in waiting.items():
                 timer.begin(self._table.version, task_ids, self._table.nodes_of(networks).intersection(alive))
+
+
+def with_network_errors(node: Node, errors: Iterable[NetworkError]) -> Node:
+    messages = {error.network_id: error.message[:MAX_TEXT] for error in errors}
+    kept = islice(messages.items(), MAX_NETWORK_ERRORS)
+    return replace(node, network_errors=tuple(NetworkError(network_id, message) for network_id, message in kept))

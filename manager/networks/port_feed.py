@@ -1,19 +1,24 @@
-"""Tells the sessions of all nodes that published ports have changed."""
+"""Sends all nodes the published ports. A task stops after the nodes have ceased to send it new connections."""
 
-import asyncio
-from collections.abc import Mapping
-from typing import Protocol
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+from itertools import islice
+from weakref import WeakKeyDictionary
 
+from core import host_addresses
+from core.codec import decode
+from core.levels import LEVEL
+from core.model import IngressAck, Node, PortError, PublishMode, Task, TaskState
+from manager.dispatcher.feed import Feed, Session, Term, Timer
+from manager.dispatcher.nodes import MAX_TEXT
+from manager.networks.acks import GRACE, AckTimer
 from manager.networks.ingress_state import IngressTable, NodePorts
+from manager.state.store import Commit
+from manager.state.version_skew import unsupported_ports
+from proto import dispatcher_pb2 as pb
+from proto import model_pb2
 
-
-class Session(Protocol):
-    @property
-    def ports(self) -> NodePorts: ...
-
-    def send_ports(self) -> None: ...
-
-
+MAX_PORT_ERRORS = 200
 _BYTES_PER_SECOND = 100 << 20
 """The maximum average rate of sending."""
 _TIME_PER_SESSION = 0.0005
@@ -21,26 +26,79 @@ _TIME_PER_SESSION = 0.0005
 of the leader's CPU time."""
 
 
-class IngressBroadcast:
-    """Sends the changes to all sessions. Then it pauses, so that frequent changes do not block the event loop."""
+class PortFeed(Feed):
+    """Sends each change to all sessions. Then it pauses, so that frequent changes do not block the event loop."""
 
-    def __init__(self, table: IngressTable, sessions: Mapping[str, Session]) -> None:
-        self._table = table
-        self._sessions = sessions
-        self._changed = asyncio.Event()
+    def __init__(self, term: Term, networks: Feed, tasks: Feed) -> None:
+        super().__init__(term)
+        self.receivers = {"ingress_ack": self._receive}
+        tasks.followers.append(self)  # a node's first published task requires the list of nodes
+        self._networks = networks
+        self._table = IngressTable(term.store, term.store.index)
+        self._sent: WeakKeyDictionary[Session, NodePorts] = WeakKeyDictionary()
+        self._stopping = AckTimer(term, GRACE)
+        self._broadcast_version = self._table.version
+        self._timer: Timer | None = None
 
-    def changed(self) -> None:
-        self._changed.set()
+    def begin(self, alive: Collection[str]) -> None:
+        self._stopping.begin(self._table.version, (t.id for t in self.term.store.tasks() if _is_stopping(t)), alive)
 
-    async def run(self) -> None:
-        sent = self._table.version
-        while True:
-            await self._changed.wait()
-            self._changed.clear()
-            change = self._table.message_since(sent, None, host_addresses=True).ByteSize()
-            sent = self._table.version
-            size = 0
-            for session in self._sessions.values():
-                session.send_ports()
-                size += change if session.ports.accepts_changes else self._table.whole_message(False).ByteSize()
-            await asyncio.sleep(len(self._sessions) * _TIME_PER_SESSION + size / _BYTES_PER_SECOND)
+    def close(self) -> None:
+        self._stopping.close()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def observe(self, commit: Commit) -> None:
+        change = self._table.observe(self.term.store, commit.events, commit.index)
+        if change.is_new and self._timer is None:
+            self._timer = self.term.call_later(0, self._broadcast)
+        if change.stopping:
+            self._stopping.begin(self._table.version, change.stopping, self.term.sessions)
+
+    def open(self, session: Session, registration: pb.Register) -> None:
+        ports = self._sent[session] = NodePorts()
+        ports.accepts_changes = registration.accepts_ingress_changes
+        ports.accepts_host_addresses = registration.description.level >= host_addresses.SINCE
+
+    def next(self, session: Session) -> list[pb.DispatcherMessage]:
+        message = self._sent[session].next(self._table, self.term.store.tasks_of_node(session.node_id))
+        return [] if message is None else [message]
+
+    def node_left(self, node_id: str) -> None:
+        self._stopping.node_left(node_id)
+
+    def may_stop(self, task: Task) -> bool:
+        return not self._stopping.is_waiting(task.id)
+
+    def _broadcast(self) -> None:
+        table, sessions, self._timer = self._table, self.term.sessions, None
+        if table.version == self._broadcast_version:
+            return
+        change = table.message_since(self._broadcast_version, None, host_addresses=True).ByteSize()
+        self._broadcast_version = table.version
+        size = 0
+        for session in sessions.values():
+            session.send(self._networks, self, is_broadcast=True)  # nodes need the addresses of the ports' tasks
+            size += change if self._sent[session].accepts_changes else table.whole_message(False).ByteSize()
+        pause = len(sessions) * _TIME_PER_SESSION + size / _BYTES_PER_SECOND
+        self._timer = self.term.call_later(pause, self._broadcast)
+
+    def _receive(self, session: Session, message: model_pb2.IngressAck) -> None:
+        ack, node = decode(IngressAck, message), self.term.store.node(session.node_id)
+        self._stopping.acked(session.node_id, ack.version)
+        level = node.description.level if node is not None and node.description is not None else LEVEL
+        published = self._table.published_ports() if ack.errors or level < LEVEL else set()
+        errors = [error for error in ack.errors if error.binding in published]
+        errors += unsupported_ports(level, published)
+        self.term.update_node(session.node_id, "port errors", lambda _, node: with_port_errors(node, errors))
+
+
+def with_port_errors(node: Node, errors: Iterable[PortError]) -> Node:
+    kept = {error.binding: replace(error, message=error.message[:MAX_TEXT]) for error in errors}
+    return replace(node, port_errors=tuple(islice(kept.values(), MAX_PORT_ERRORS)))
+
+
+def _is_stopping(task: Task) -> bool:
+    """Return whether `task` runs, must stop, and has published ports, to which other nodes may still connect."""
+    published = any(port.publish_mode is PublishMode.INGRESS for port in task.ports)
+    return published and task.status.state is TaskState.RUNNING and task.desired_state >= TaskState.SHUTDOWN

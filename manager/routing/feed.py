@@ -1,35 +1,37 @@
 """Sends the router state to the nodes with a router. Tasks start and stop after the routers have applied it."""
 
-from collections.abc import Callable, Iterable, Mapping
-from typing import Protocol
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from weakref import WeakKeyDictionary
 
+from core.codec import decode
 from core.model import Node, NodeState, Task
-from core.model.routing import RouterAck
+from core.model.routing import RouteError, RouterAck, RouterTraffic
 from core.settings.routes import is_router
+from manager.dispatcher.feed import Feed, Session, Term
+from manager.dispatcher.nodes import DIGEST, MAX_TEXT
 from manager.queries.ingress_network import route_address
 from manager.queries.tasks import is_dead, is_running, is_wanted
 from manager.routing.router_state import NodeRouter, RouterTable
-from manager.state.store import Commit, EventKind, Store
+from manager.state.store import Commit, EventKind
 from proto import dispatcher_pb2 as pb
 
+MAX_ROUTE_ERRORS = 100
 
-class Session(Protocol):
-    @property
-    def router(self) -> NodeRouter: ...
-
-    def send_router(self) -> None: ...
+OnTraffic = Callable[[str, RouterTraffic, int], None]
+"""Receives a node's id, its report and the time."""
 
 
-class RouterSync:
-    """Each new leader creates a new RouterSync. `on_release` gets the id of each task that may start or stop now.
+class RouterFeed(Feed):
+    """The wait for a task's stop has no limit here: the task's agent has one, which also applies without a leader."""
 
-    The wait for a task's stop has no limit here: the task's agent has one, which also applies without a leader.
-    """
-
-    def __init__(self, store: Store, sessions: Mapping[str, Session], on_release: Callable[[str], None]) -> None:
-        self._store = store
-        self._sessions = sessions
-        self._on_release = on_release
+    def __init__(self, term: Term, networks: Feed, on_traffic: OnTraffic) -> None:
+        super().__init__(term)
+        self.receivers = {"router_ack": self._receive_ack, "router_traffic": self._receive_traffic}
+        store = self._store = term.store
+        self._networks = networks
+        self._on_traffic = on_traffic
+        self._sent: WeakKeyDictionary[Session, NodeRouter] = WeakKeyDictionary()
         self._table = RouterTable(store, store.index)
         self._since = dict.fromkeys(self._table.routers, store.index)
         """For each node with a router task: the first version that it has been sent."""
@@ -41,8 +43,7 @@ class RouterSync:
             stopping = (task for task in store.tasks() if not is_wanted(task) and is_running(store, task))
             self._drain(task.id for task in stopping if not is_router(task) and route_address(store, task))
 
-    def store_changed(self, commit: Commit) -> set[str]:
-        """Return the ids of the nodes whose last router task has ended."""
+    def observe(self, commit: Commit) -> None:
         table, version = self._table, self._table.version
         withdrawn = table.observe(self._store, commit.events, commit.index)
         left = self._since.keys() - table.routers.keys()
@@ -50,6 +51,7 @@ class RouterSync:
             del self._since[node_id]
             self._acked.pop(node_id, None)
             self._confirm(node_id, list(self._draining))
+            self._set_errors(node_id, ())
         if table.version != version:
             self._since = dict.fromkeys(table.routers, table.version) | self._since
         self._drain(withdrawn)
@@ -59,15 +61,16 @@ class RouterSync:
             elif isinstance(item, Task) and (kind is EventKind.DELETE or is_dead(item)):
                 self._draining.pop(item.id, None)
         for node_id in (*left, *(self._since if table.version != version else ())):
-            if node_id in self._sessions:
-                self._sessions[node_id].send_router()
-        return left
+            if node_id in self.term.sessions:
+                self.term.sessions[node_id].send(self._networks, self)  # routers need the servers' addresses
 
-    def next_messages(self, session: Session) -> list[pb.DispatcherMessage]:
-        return session.router.next(self._table)
+    def open(self, session: Session, registration: pb.Register) -> None:
+        self._sent[session] = NodeRouter(session.node_id)
+        if session.node_id not in self._since:
+            self._set_errors(session.node_id, ())
 
-    def has_router(self, node_id: str) -> bool:
-        return node_id in self._since
+    def next(self, session: Session) -> list[pb.DispatcherMessage]:
+        return self._sent[session].next(self._table)
 
     def acked(self, node_id: str, ack: RouterAck) -> None:
         """Record the ack, unless it is about a state that this leader has not sent to the node's routers."""
@@ -76,7 +79,7 @@ class RouterSync:
         is_first = node_id not in self._acked
         self._acked[node_id] = ack.version
         for task_id in self._table.routers[node_id] if is_first else ():
-            self._on_release(task_id)
+            self.term.release(task_id)
         removed = {task_id for task_id, (version, _) in self._draining.items() if version <= ack.version}
         self._confirm(node_id, removed.difference(ack.draining))
 
@@ -84,14 +87,31 @@ class RouterSync:
         """Return false for a router task whose node lacks the state. The node may still have an outdated one."""
         return not is_router(task) or task.node_id in self._acked
 
-    def is_draining(self, task: Task) -> bool:
-        """Return whether routers may still send requests to the task, or wait for its responses."""
+    def may_stop(self, task: Task) -> bool:
+        return task.id not in self._draining
+
+    def awaits_responses(self, task: Task) -> bool:
         return task.id in self._draining
 
     def pending(self) -> frozenset[str]:
-        """Return the ids of the services that the running routers do not serve yet as they are now."""
+        """Return the ids of the services that the running routers do not serve yet as they are now.
+
+        All services with routes are pending while no router runs, and after a change of the router's settings.
+        """
         versions = (self._acked.get(node_id, -1) for node_id in self._since if self._serves(node_id))
         return frozenset(self._table.changed_services(min(versions, default=-1)))
+
+    def _receive_ack(self, session: Session, message: pb.RouterAck) -> None:
+        if session.node_id in self._since:
+            ack = decode(RouterAck, message)
+            self.acked(session.node_id, ack)
+            self._set_errors(session.node_id, ack.errors)
+
+    def _receive_traffic(self, session: Session, message: pb.RouterTraffic) -> None:
+        self._on_traffic(session.node_id, decode(RouterTraffic, message), self.term.clock.now())
+
+    def _set_errors(self, node_id: str, errors: Iterable[RouteError]) -> None:
+        self.term.update_node(node_id, "route errors", lambda _, node: _with_errors(node, errors))
 
     def _serves(self, node_id: str) -> bool:
         tasks = filter(None, map(self._store.task, self._table.routers[node_id]))
@@ -113,4 +133,10 @@ class RouterSync:
             nodes.discard(node_id)
             if not nodes:
                 del self._draining[task_id]
-                self._on_release(task_id)
+                self.term.release(task_id)
+
+
+def _with_errors(node: Node, errors: Iterable[RouteError]) -> Node:
+    messages = {error.id[:DIGEST]: error.message[:MAX_TEXT] for error in errors}
+    kept = sorted(messages.items())[:MAX_ROUTE_ERRORS]  # an error of the whole router comes first
+    return replace(node, route_errors=tuple(RouteError(*item) for item in kept))

@@ -8,7 +8,7 @@ from functools import partial
 import grpc
 
 from core.clock import Clock, WallClock
-from core.errors import FailedPrecondition, PyswarmError, Unavailable
+from core.errors import FailedPrecondition, NotLeader, PyswarmError, Unavailable
 from core.event_loop import catch_up_with_grpc
 from core.faults import keep_all_running, keep_running
 from core.ids import new_id
@@ -28,6 +28,7 @@ from manager.control.releases.controller import ReleaseSupervisor
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
 from manager.dispatcher.admission import SessionAdmission
+from manager.feeds import new_feeds
 from manager.images.downloads import Downloader
 from manager.networks.attachment_service import AttachmentsServicer
 from manager.queries.ingress_network import create_ingress_network
@@ -108,9 +109,8 @@ class Manager:
             lambda: self._raft.leadership,
             self._wake_controllers,
             catch_up_with_grpc,
+            partial(new_feeds, replicator, new_id, downloader=downloader, on_traffic=self.traffic.add),
             credentials.timeout_factor,
-            downloader,
-            self.traffic.add,
         )
         self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)
         self._router_images = RouterImageMaker(self.store, replicator, clock, downloader) if downloader else None
@@ -154,8 +154,17 @@ class Manager:
             routing=self._routing_status,
         )
 
+    async def _until_connected(self, attachment_id: str) -> None:
+        """Wait until an attached container can be reached from all nodes of its networks, but at most 2 s."""
+        with suppress(NotLeader, TimeoutError):
+            async with asyncio.timeout(2):
+                await self._dispatcher.feeds().networks.until_connected(attachment_id)
+
+    def _pending_routes(self) -> frozenset[str]:
+        return self._dispatcher.feeds().router.pending()
+
     def _routing_status(self, service_ids: Sequence[str]) -> RoutingStatus:
-        return self.traffic.status(service_ids, self._dispatcher.pending_routes(), self._clock.now())
+        return self.traffic.status(service_ids, self._pending_routes(), self._clock.now())
 
     @property
     def is_leader(self) -> bool:
@@ -253,7 +262,7 @@ class Manager:
         add_control_to_server(self._local_control, server)
         add_DispatcherServicer_to_server(DispatcherServicer(self._dispatcher, self._logs), server)
         add_StreamsServicer_to_server(self.streams, server)
-        attachments = AttachmentsServicer(self.store, self._replicator, self._dispatcher.until_connected)
+        attachments = AttachmentsServicer(self.store, self._replicator, self._until_connected)
         add_AttachmentsServicer_to_server(attachments, server)
         joining = bootstrap_server(self.authority, clock)
         for each, port, credentials in (
@@ -304,7 +313,7 @@ class Manager:
 
     async def _lead(self) -> None:
         clock = WallClock()
-        acme = AcmeIssuer(self.store, self._replicator, clock, self._local_control, self._dispatcher.pending_routes)
+        acme = AcmeIssuer(self.store, self._replicator, clock, self._local_control, self._pending_routes)
         issuers: dict[str, Issuer] = {ACME: acme, INTERNAL: InternalIssuer(self.store, clock)}
         parts = {
             "the dispatcher": self._dispatch,

@@ -1,17 +1,23 @@
-"""Checks the nodes' reports about volumes, and finds the nodes whose orders may have changed."""
+"""Sends each node its orders about volumes and paths, and checks and stores its reports."""
 
 from collections.abc import Iterator
 from dataclasses import replace
+from weakref import WeakKeyDictionary
 
-from core.codec import decode
+from core.codec import decode, encode
 from core.errors import InvalidArgument
-from core.model import Cluster, HostPath, Node, NodeVolumes, Volume
+from core.model import Cluster, HostPath, Node, NodeVolumes, Task, Volume, VolumeOrders
 from core.settings.paths import MAX_PATHS
-from core.settings.volumes import is_name
+from core.settings.volumes import HOMES, SINCE, is_name
+from manager.dispatcher.feed import Feed, Session, Term
+from manager.queries.nodes import has_feature
 from manager.queries.paths import data_of
-from manager.state.store import Event, EventKind, View
+from manager.state.store import Commit, Event, EventKind, View
 from manager.state.store.kinds import STORED
+from manager.state.store.level import level_of
+from manager.storage.volumes.orders import orders_for
 from manager.storage.volumes.runs import MAX_SNAPSHOTS
+from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 
 MAX_REPORT = 400 << 10
@@ -19,6 +25,35 @@ MAX_REPORT = 400 << 10
 MAX_ERROR, MAX_PATH_ERROR = 500, 200
 """In characters."""
 _nodes_of = STORED[Volume].indexes["node"]
+
+
+class VolumeFeed(Feed):
+    def __init__(self, term: Term) -> None:
+        super().__init__(term)
+        self.receivers = {"volumes": self._receive}
+        self.sent: WeakKeyDictionary[Session, VolumeOrders] = WeakKeyDictionary()
+
+    def observe(self, commit: Commit) -> None:
+        for event in commit.events:
+            for node_id in () if isinstance(event.object, Task) else concerned_nodes(self.term.store, event):
+                if node_id in self.term.sessions:
+                    self.term.sessions[node_id].send(self)
+
+    def next(self, session: Session) -> list[pb.DispatcherMessage]:
+        """Return nothing if the node or the cluster is too old for volumes."""
+        store = self.term.store
+        node = store.node(session.node_id)
+        if node is None or not has_feature(node, HOMES) or level_of(store) < SINCE:
+            return []
+        orders = orders_for(store, node.id)
+        if orders == self.sent.get(session):
+            return []
+        self.sent[session] = orders
+        return [pb.DispatcherMessage(volumes=encode(orders))]
+
+    def _receive(self, session: Session, message: model_pb2.NodeVolumes) -> None:
+        report = read_volumes(message)
+        self.term.update_node(session.node_id, "volumes", lambda _, node: replace(node, volumes=report))
 
 
 def read_volumes(message: model_pb2.NodeVolumes) -> NodeVolumes:
@@ -38,10 +73,6 @@ def read_volumes(message: model_pb2.NodeVolumes) -> NodeVolumes:
         raise InvalidArgument(f"the report about the node's volumes is larger than {MAX_REPORT >> 10} KiB")
     report = decode(NodeVolumes, message)
     return replace(report, volumes=tuple(volume for volume in report.volumes if is_name(volume.name)))
-
-
-def with_volumes(node: Node, report: NodeVolumes) -> Node:
-    return replace(node, volumes=report)
 
 
 def concerned_nodes(view: View, event: Event) -> Iterator[str]:

@@ -3,9 +3,12 @@
 import asyncio
 import dataclasses
 from collections.abc import Callable, Sequence
+from functools import partial
 
+from core.codec import load
 from core.logs import logger
 from core.model import NetworkAck, NetworkUpdate
+from worker.feeds.follower import Outbox, Receivers
 from worker.network import Networks
 from worker.tasks.task_manager import RETRY_DELAY
 
@@ -44,7 +47,18 @@ class NetworksFollower:
         """The numbers of updates."""
         self._progress = asyncio.Condition()
 
-    def offer(self, update: NetworkUpdate, on_ack: OnAck) -> None:
+    def open(self, outbox: Outbox) -> Receivers:
+        parts: list[NetworkUpdate] = []
+
+        def receive(message: bytes) -> None:
+            parts.append(load(NetworkUpdate, message))
+            if not parts[-1].more:
+                self._offer(joined(parts), partial(outbox.put, "network_ack"))
+                parts.clear()
+
+        return {"networks": receive}
+
+    def _offer(self, update: NetworkUpdate, on_ack: OnAck) -> None:
         """Apply `update`, then call `on_ack` on the event loop.
 
         All waiting updates are applied as one, so a node that is behind goes straight to the newest state. Only the

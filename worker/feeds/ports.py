@@ -2,23 +2,48 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
+from core.codec import decode
 from core.logs import logger
-from core.model import IngressAck, IngressState, PublishedPorts
+from core.model import IngressAck, IngressChange, IngressState, PublishedPorts
+from core.transport.port_table import PortTable
+from proto import model_pb2
+from worker.feeds.follower import Outbox, Receivers
 from worker.tasks.task_manager import RETRY_DELAY
 
 log = logger("worker.published")
 
 
 class PortsFollower:
-    """Applies one ingress state at a time. The last state stays applied while no manager is connected."""
+    """Applies one ingress state at a time."""
 
     def __init__(self, ports: PublishedPorts) -> None:
         self._ports = ports
         self._newest: tuple[IngressState, Callable[[IngressAck], None]] | None = None
         self._wake = asyncio.Event()
+        self.report: Callable[[IngressAck], None] = lambda ack: None
+        """Sends an acknowledgement in the newest session."""
 
-    def offer(self, state: IngressState, on_ack: Callable[[IngressAck], None]) -> None:
+    def open(self, outbox: Outbox) -> Receivers:
+        table, report = PortTable(), partial(outbox.put, "ingress_ack")
+        self.report = report
+
+        def receive_change(message: model_pb2.IngressChange) -> None:
+            nonlocal table
+            change = decode(IngressChange, message)
+            if change.complete:
+                table = PortTable()
+            table.apply(change)
+            self._offer(table.state(change.version), report)
+
+        # Managers with an older version send the whole state instead of changes.
+        return {
+            "ingress_change": receive_change,
+            "ingress": lambda state: self._offer(decode(IngressState, state), report),
+        }
+
+    def _offer(self, state: IngressState, on_ack: Callable[[IngressAck], None]) -> None:
         """Apply `state` next, then call `on_ack` on the event loop. Earlier states that still wait are skipped."""
         self._newest = (state, on_ack)
         self._wake.set()

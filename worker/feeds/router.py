@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Protocol
 
+from core.codec import decode, encode
 from core.model.routing import (
     RouteCertificate,
     RoutedService,
@@ -16,17 +16,10 @@ from core.model.routing import (
     RouterTraffic,
     RouteTraffic,
 )
+from worker.feeds.follower import Outbox, Receivers
 
 _Key = tuple[str, str, bool]
 """Service id, route key, and whether the servers are canaries."""
-
-
-class Leader(Protocol):
-    def acknowledge_router(self, ack: RouterAck) -> None: ...
-
-    def report_traffic(self, take: Callable[[], RouterTraffic]) -> None:
-        """Call `take` as soon as its result can be sent."""
-        ...
 
 
 class RouterCopy:
@@ -55,7 +48,7 @@ class RouterCopy:
 
 
 class RouterFollower:
-    """Applies one state at a time. The last state stays applied while no manager is connected.
+    """Applies one state at a time.
 
     `networks_applied` waits until the kernel has the network updates that have arrived so far.
     """
@@ -66,11 +59,14 @@ class RouterFollower:
         self._copy = RouterCopy()
         self._newest = RouterState()
         self._wake = asyncio.Event()
-        self._leader: Leader | None = None
+        self._outbox: Outbox | None = None
         self._unsent: dict[_Key, RouteTraffic] = {}
         self._refusing: dict[_Key, tuple[str, ...]] = {}
 
-    def offer(self, change: RouterChange, leader: Leader) -> None:
+    def open(self, outbox: Outbox) -> Receivers:
+        return {"router_change": lambda message: self._offer(decode(RouterChange, message), outbox)}
+
+    def _offer(self, change: RouterChange, outbox: Outbox) -> None:
         """Apply the state after `change` next. Earlier states that still wait are skipped."""
         self._copy.apply(change)
         if change.more:
@@ -79,15 +75,15 @@ class RouterFollower:
         self._wake.set()
         services = {service.id for service in self._newest.services}
         self._refusing = {key: tasks for key, tasks in self._refusing.items() if key[0] in services}
-        if leader is not self._leader:
-            self._leader = leader
+        if outbox is not self._outbox:
+            self._outbox = outbox
             # A new leader does not know which servers refuse connections.
             again = tuple(RouteTraffic(*key, refusing=tasks) for key, tasks in self._refusing.items())
             self._on_traffic(RouterTraffic(again))
 
     async def run(self) -> None:
         """Run the proxy, and apply the offered states until cancelled."""
-        if self._leader is not None:
+        if self._outbox is not None:
             self._wake.set()  # an earlier call may have failed before it applied the state
         async with asyncio.TaskGroup() as group:
             group.create_task(self._proxy.run(self._on_ack, self._on_traffic))
@@ -99,8 +95,8 @@ class RouterFollower:
                 await self._proxy.apply(state)
 
     def _on_ack(self, ack: RouterAck) -> None:
-        if self._leader is not None:
-            self._leader.acknowledge_router(ack)
+        if self._outbox is not None:
+            self._outbox.put("router_ack", ack)
 
     def _on_traffic(self, traffic: RouterTraffic) -> None:
         """Add the report to those that were not sent yet, for example because the cluster has no leader."""
@@ -110,8 +106,8 @@ class RouterFollower:
             self._refusing.pop(key, None)
             if report.refusing:
                 self._refusing[key] = report.refusing
-        if self._leader is not None and self._unsent:
-            self._leader.report_traffic(self._take_traffic)
+        if self._outbox is not None and self._unsent:
+            self._outbox.put_later("router_traffic", lambda: encode(self._take_traffic()))
 
     def _take_traffic(self) -> RouterTraffic:
         unsent, self._unsent = self._unsent, {}

@@ -1,8 +1,7 @@
 """The agent's session with the leader: a gRPC stream, which ends at its first error."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
 import grpc
@@ -13,29 +12,18 @@ from core.errors import DeadlineExceeded, FailedPrecondition, Unavailable
 from core.logs import logger
 from core.model import (
     Config,
-    ImageOrder,
-    ImageOrders,
-    IngressAck,
-    IngressChange,
-    IngressState,
-    NetworkAck,
-    NetworkUpdate,
-    NodeImages,
-    NodeVolumes,
     Secret,
     SecretOrConfig,
     SecretOrConfigKey,
     Task,
-    VolumeOrders,
 )
-from core.model.routing import RouterAck, RouterChange, RouterTraffic
 from core.timing import AgentTiming
 from core.transport.batching import batch, unbatch
 from core.transport.rpc import error_of
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 from worker.executor import Controller
-from worker.feeds.networks import joined
+from worker.feeds.follower import Follower, Outbox, Receivers
 from worker.link import Dispatcher
 from worker.session.logs import LogPublisher
 from worker.tasks.reporter import Reporter, do_nothing
@@ -77,24 +65,19 @@ class Handler(Protocol):
         """These tasks may stop now, because no node sends them new connections."""
         ...
 
-    def on_ingress(self, state: IngressState) -> None:
-        """Managers with an older version send the whole state instead of changes."""
-        ...
-
-    def on_ingress_change(self, change: IngressChange) -> None: ...
-    def on_networks(self, update: NetworkUpdate) -> None: ...
-    def on_router(self, change: RouterChange) -> None: ...
-    def on_volumes(self, orders: VolumeOrders) -> None: ...
-    def on_images(self, orders: ImageOrders) -> None:
-        """`orders` is always complete."""
-        ...
-
     def on_invitation(self, invitation: StreamInvitation) -> None: ...
     async def controller(self, task_id: str) -> Controller | None: ...
 
 
 class Session:
-    def __init__(self, dispatcher: Dispatcher, handler: Handler, reporter: Reporter, timing: AgentTiming) -> None:
+    def __init__(
+        self,
+        dispatcher: Dispatcher,
+        handler: Handler,
+        followers: Sequence[Follower],
+        reporter: Reporter,
+        timing: AgentTiming,
+    ) -> None:
         self._dispatcher = dispatcher
         self._handler = handler
         self._reporter = reporter
@@ -106,19 +89,12 @@ class Session:
         self._wake = asyncio.Event()
         self._heartbeat_due = False
         self._timing = timing
-        self._ack: IngressAck | None = None
-        self._network_ack: NetworkAck | None = None
-        self._router_ack: RouterAck | None = None
-        self._take_traffic: Callable[[], RouterTraffic] | None = None
-        self._certificate: pb.HeldCertificate | None = None
-        self._volumes: NodeVolumes | None = None
-        self._sent_volumes: NodeVolumes | None = None
-        self._image_orders: dict[str, ImageOrder] = {}
-        self._images = self._sent_images = NodeImages()
+        self._followers = followers
+        self._outbox = Outbox(self._wake.set)
+        self._receivers: Receivers = {}
         self._report_age = 0.0
         self._report_repetitions = 0
         self._parts: list[pb.Assignments] = []
-        self._network_parts: list[NetworkUpdate] = []
         self._applied: int | None = None
         """The sequence number of the last `Assignments` that were applied; None before the first."""
 
@@ -176,35 +152,8 @@ class Session:
         if self._end_timer is None:
             self._end_timer = asyncio.get_running_loop().call_later(seconds, self.end)
 
-    def acknowledge(self, ack: IngressAck) -> None:
-        self._ack = ack
-        self._wake.set()
-
-    def acknowledge_networks(self, ack: NetworkAck) -> None:
-        self._network_ack = ack
-        self._wake.set()
-
-    def acknowledge_router(self, ack: RouterAck) -> None:
-        self._router_ack = ack
-        self._wake.set()
-
-    def report_traffic(self, take: Callable[[], RouterTraffic]) -> None:
-        self._take_traffic = take
-        self._wake.set()
-
-    def report_volumes(self, report: NodeVolumes) -> None:
-        """Send the report, unless it equals the last one of this session."""
-        self._volumes = report if report != self._sent_volumes else None
-        self._wake.set()
-
-    def report_images(self, report: NodeImages) -> None:
-        """Send the report, unless it equals the last one of this session."""
-        self._images = report
-        self._wake.set()
-
     def send_certificate(self, certificate: pb.HeldCertificate) -> None:
-        self._certificate = certificate
-        self._wake.set()
+        self._outbox.put_later("certificate", lambda: certificate)
 
     async def _receive(self) -> pb.DispatcherMessage:
         message = await self._call.read()
@@ -217,6 +166,7 @@ class Session:
             raise FailedPrecondition("the manager did not accept the session in its first message")
         self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
         self._accepts_following = message.welcome.accepts_following
+        self._receivers = {key: item for each in self._followers for key, item in each.open(self._outbox).items()}
         self._handler.on_welcome(message.welcome.term)
         self._handle_info(message.welcome.info)
 
@@ -229,23 +179,13 @@ class Session:
             case "status_ack":
                 self._report_repetitions = 0
                 self._reporter.acked(message.status_ack.sequence)
-            case "ingress":
-                self._handler.on_ingress(codec.decode(IngressState, message.ingress))
-            case "ingress_change":
-                self._handler.on_ingress_change(codec.decode(IngressChange, message.ingress_change))
-            case "networks":
-                self._update_networks(codec.load(NetworkUpdate, message.networks))
-            case "router_change":
-                self._handler.on_router(codec.decode(RouterChange, message.router_change))
-            case "volumes":
-                self._handler.on_volumes(codec.decode(VolumeOrders, message.volumes))
-            case "images":
-                self._update_images(codec.decode(ImageOrders, message.images))
             case "logs":
                 assert self._logs is not None
                 self._logs.handle(message.logs)
             case "invitation":
                 self._handler.on_invitation(message.invitation)
+            case str(body) if body in self._receivers:
+                self._receivers[body](getattr(message, body))
             case other:
                 log.warning("message of an unknown type ignored", body=other)
 
@@ -278,19 +218,6 @@ class Session:
         self._handler.on_draining(list(assignments.draining))
         self._handler.on_released(list(assignments.released))
 
-    def _update_networks(self, part: NetworkUpdate) -> None:
-        self._network_parts.append(part)
-        if part.more:
-            return
-        parts, self._network_parts = self._network_parts, []
-        self._handler.on_networks(joined(parts))
-
-    def _update_images(self, changes: ImageOrders) -> None:
-        for image_id in changes.removed:
-            self._image_orders.pop(image_id, None)
-        self._image_orders |= {order.image_id: order for order in changes.orders}
-        self._handler.on_images(replace(changes, complete=True, orders=tuple(self._image_orders.values()), removed=()))
-
     async def _write(self) -> None:
         """Send messages until cancelled.
 
@@ -317,30 +244,12 @@ class Session:
             self._heartbeat_due = False
             self._timer = asyncio.get_running_loop().call_later(self._timing.heartbeat_period, self._tick)
             yield pb.AgentMessage(heartbeat=pb.Heartbeat())
-        if self._ack is not None:
-            ack, self._ack = self._ack, None
-            yield pb.AgentMessage(ingress_ack=codec.encode(ack))
-        if self._network_ack is not None:
-            network_ack, self._network_ack = self._network_ack, None
-            yield pb.AgentMessage(network_ack=codec.encode(network_ack))
-        if self._router_ack is not None:
-            router_ack, self._router_ack = self._router_ack, None
-            yield pb.AgentMessage(router_ack=codec.encode(router_ack))
-        if self._take_traffic is not None:
-            take, self._take_traffic = self._take_traffic, None
-            yield pb.AgentMessage(router_traffic=codec.encode(take()))
-        if self._certificate is not None:
-            certificate, self._certificate = self._certificate, None
-            yield pb.AgentMessage(certificate=certificate)
-        while self._volumes is not None:  # the leader must learn of a missing volume before its task fails
-            self._sent_volumes, self._volumes = self._volumes, None
-            yield pb.AgentMessage(volumes=codec.encode(self._sent_volumes))
-        if self._images != self._sent_images:
-            self._sent_images = self._images
-            yield pb.AgentMessage(images=codec.encode(self._sent_images))
+        # Both are taken together, because a report can explain why a task has failed. The leader must have it first.
+        reports = self._outbox.take()
         if self._applied is not None and (report := self._reporter.take()) is not None:
             self._report_age = 0.0
-            yield pb.AgentMessage(status=report)
+            reports.append(pb.AgentMessage(status=report))
+        yield from reports
 
     def _tick(self) -> None:
         self._heartbeat_due = True

@@ -11,8 +11,6 @@ from core.model import ContainerStatus, NodeDescription, NodeVolumes, Task, Task
 from core.model.secrets_and_configs import key_of, references_of
 from manager.dispatcher import nodes
 from manager.dispatcher.assignments import NodeAssignments
-from manager.networks.network_state import NodeNetworks
-from manager.storage.feed import with_volumes
 from manager.storage.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim import images
@@ -80,6 +78,7 @@ class SimAgent:
         self._sending = False
         self._volumes_due, self._sent_orders = bool(self.description.volume_features), None
         self.networks_held.new_session()
+        self._world.networks.open(self, pb.Register())
         self._world.register(self)
         if self.description.engine_error:
             # A node without a working engine is down, so managers replace its tasks.
@@ -97,11 +96,10 @@ class SimAgent:
             self._session += 1
 
     @property
-    def networks(self) -> NodeNetworks:
-        """The leader's object that creates the network updates for this node."""
-        return self.networks_held.sent
+    def node_id(self) -> str:
+        return self.id
 
-    def send_networks(self, is_broadcast: bool = False) -> None:
+    def send(self, *feeds: object, is_broadcast: bool = False) -> None:
         self.touch(None)
 
     def send_volumes(self) -> None:
@@ -125,17 +123,17 @@ class SimAgent:
             return
         self._sending = False
         networks = self._world.networks
-        for update in networks.next_updates(self):
-            self._deliver(session, partial(self.networks_held.receive, update))
+        for update in networks.next(self):
+            self._deliver(session, partial(self.networks_held.receive, update.networks))
         if self._volumes_due and (orders := orders_for(self._world.cluster.store, self.id)) != self._sent_orders:
             self._sent_orders = orders
             self._deliver(session, partial(self.volumes.follow, orders, session))
         self._volumes_due = False
 
         def is_released(task: Task) -> bool:
-            return task.desired_state >= TaskState.SHUTDOWN and not networks.is_draining(task)
+            return task.desired_state >= TaskState.SHUTDOWN and networks.may_stop(task)
 
-        for message in self._assignments.next(self._world.cluster.store, is_released, networks.is_connected):
+        for message in self._assignments.next(self._world.cluster.store, is_released, networks.may_start):
             self._deliver(session, partial(self._receive, message))
 
     def _deliver(self, session: int, receive: Callable[[], None]) -> None:
@@ -188,7 +186,7 @@ class SimAgent:
 
         def arrive() -> None:
             if session == self._session:
-                change = partial(with_volumes, report=report)
+                change = partial(replace, volumes=report)
                 self._world.cluster.write(lambda tx: nodes.update(tx, self.id, change), Writer.AGENTS)
 
         self._world.after(self._volumes_reported_at - self._world.now, arrive)

@@ -9,9 +9,9 @@ from core.codec import load
 from core.model import NetworkPeer, NetworkUpdate, NodeState
 from core.model.network import is_encrypted
 from core.model.tunnels import TunnelReport
-from manager.networks.network_feed import NetworkSync
-from manager.networks.network_state import NodeNetworks
+from manager.networks.network_feed import NetworkFeed
 from tests.support.cluster_sim.tunnels import NodeKeys, allow_switch, store_report
+from tests.support.fakes.feeds import term_without_writes
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.world import World
@@ -49,15 +49,14 @@ class SimClock:
         return timer
 
 
-def lead(world: "World") -> NetworkSync:
-    """Return a new leader's `NetworkSync`, built from the store alone."""
+def lead(world: "World") -> NetworkFeed:
+    """Return a new leader's `NetworkFeed`, built from the store alone."""
     clock = SimClock(world)
     store = world.cluster.store
-    sync = NetworkSync(
-        store, clock, clock.call_later, world.sessions, world.task_released, partial(allow_switch, world)
-    )
-    sync.adopt([node.id for node in store.nodes() if node.status.state is not NodeState.DOWN])
-    return sync
+    feed = NetworkFeed(term_without_writes(store, clock, clock.call_later, world.sessions, world.task_released))
+    feed.allow_switch = partial(allow_switch, world)
+    feed.begin([node.id for node in store.nodes() if node.status.state is not NodeState.DOWN])
+    return feed
 
 
 class HeldNetworks:
@@ -66,7 +65,6 @@ class HeldNetworks:
     def __init__(self, world: "World", node_id: str) -> None:
         self.peers: dict[str, dict[str, NetworkPeer]] = {}
         """The peers that the node has received, by network id and task id."""
-        self.sent = NodeNetworks(node_id)
         self.keys = NodeKeys(world, node_id)
         self._encrypted: set[str] = set()
         self._world = world
@@ -78,7 +76,6 @@ class HeldNetworks:
 
     def new_session(self) -> None:
         self._session += 1
-        self.sent = NodeNetworks(self._node_id)
         self._parts = []
 
     def receive(self, message: bytes) -> None:

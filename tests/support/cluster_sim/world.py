@@ -182,7 +182,7 @@ class World:
                     agent.lost.add(task.id)
             elif isinstance(event.object, Node) and event.kind is EventKind.DELETE:
                 self.disconnect(self.agents[event.object.id])
-        self.networks.store_changed(commit)
+        self.networks.observe(commit)
 
 
 def _is_ended_by_manager(kind: EventKind, task: Task) -> bool:

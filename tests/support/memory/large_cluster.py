@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 
 from core.clock import SECOND
@@ -20,6 +21,7 @@ from identity.root import issue
 from manager.ca import new_cluster
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
+from manager.feeds import new_feeds
 from manager.server.leader import LeaderLoop
 from manager.state.replicator import Replicator
 from manager.state.store import Store
@@ -95,6 +97,7 @@ class SlowManager:
             lambda: self.consensus.leadership,
             lambda: self._loop.wake(),
             lambda: asyncio.sleep(0),  # messages wait in the same queue as this program's tasks
+            partial(new_feeds, self.replicator, new_id),
         )
         self._loop = LeaderLoop(
             store, self.replicator, clock, lambda: new_controllers(new_id, self.dispatcher.is_suspect)

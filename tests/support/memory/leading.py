@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 from unittest import mock
 
@@ -31,6 +32,7 @@ from identity.channels import SERVER_OPTIONS
 from identity.credentials import Credentials
 from manager.ca import authorize
 from manager.dispatcher import Dispatcher, DispatcherServicer
+from manager.feeds import new_feeds
 from manager.state.store import Transaction, encode_entry
 from manager.streams.logbroker import LogBroker
 from manager.streams.logbroker.subscription import Timeouts
@@ -85,6 +87,7 @@ class Leader(OneManager):
             lambda: self.consensus.leadership,
             self._suspects,
             catch_up_with_grpc,
+            partial(new_feeds, self.replicator, new_id),
         )
         self.logs = LogBroker(self.store, self.dispatcher.sessions, clock, new_id, timeouts)
         self.addr = ""

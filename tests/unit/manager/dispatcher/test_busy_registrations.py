@@ -24,7 +24,9 @@ async def test_registration_is_stored_before_earlier_status_reports() -> None:
             term, session = leader.dispatcher._term, leader.dispatcher.sessions["n2"]
             order.clear()
             term.receive(session, pb.AgentMessage(status=pb.StatusReport(sequence=1, updates=updates)))
-            await term.register(NodeIdentity("n1", Role.WORKER, "c"), NodeDescription(hostname="late"), "192.0.2.1")
+            await term.register(
+                NodeIdentity("n1", Role.WORKER, "c"), NodeDescription(hostname="late"), "192.0.2.1", pb.Register()
+            )
             await reporting.next("status_ack")
     assert order == ["n1", *names]
 
@@ -32,7 +34,7 @@ async def test_registration_is_stored_before_earlier_status_reports() -> None:
 async def test_node_that_gives_up_its_registration_gets_no_tasks() -> None:
     async with leading() as leader:
         identity, description = NodeIdentity("n1", Role.WORKER, "c"), NodeDescription(hostname="gone")
-        registering = asyncio.create_task(leader.dispatcher.register(identity, description, "192.0.2.1"))
+        registering = asyncio.create_task(leader.dispatcher.register(identity, description, "192.0.2.1", pb.Register()))
         await asyncio.sleep(0)
         registering.cancel()
         await eventually("the registration is stored", lambda: leader.node("n1").description == description)

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from functools import partial
+from dataclasses import replace
 
 import pytest
 
 from core.errors import NotLeader, Unavailable
-from core.model import Node, NodeDescription
+from core.model import Node, NodeDescription, NodeVolumes
 from manager.dispatcher import nodes
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, WriteQueue
 from proto import dispatcher_pb2 as pb
@@ -33,7 +33,7 @@ class World(OneManager):
         self.writer = NodeWriter(self.store, self.writes)
 
     def report(self, issuer: str) -> None:
-        self.writer.update("n1", partial(nodes.with_certificate, issuer=issuer, trust_root="r"))
+        self.writer.update("n1", "certificate", lambda _, node: nodes.with_certificate(node, issuer, "r"))
 
     def has_stored(self, issuer: str) -> bool:
         node = self.store.node("n1")
@@ -60,6 +60,14 @@ async def test_changes_reported_during_a_write_are_combined() -> None:
         assert world.writes.count == 1
         await eventually("the newest change is stored", lambda: world.has_stored("issuer 99"))
         assert world.writes.count == 2
+
+
+async def test_change_with_another_topic_does_not_replace_a_waiting_one() -> None:
+    async with world_with_node() as world:
+        world.report("second")
+        world.report("third")
+        world.writer.update("n1", "volumes", lambda _, node: replace(node, volumes=NodeVolumes()))
+        await eventually("both are stored", lambda: world.has_stored("third") and world.node("n1").volumes)
 
 
 async def test_unchanged_node_is_not_written() -> None:

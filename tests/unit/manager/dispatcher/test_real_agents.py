@@ -140,9 +140,9 @@ async def test_router_and_its_server_start_and_stop_in_order(monkeypatch: pytest
         await eventually("the router is prepared", lambda: state(leader, "router-n1") >= TaskState.READY)
         await asyncio.sleep(0.2)
         assert state(leader, "router-n1") is TaskState.READY  # n2 would drop its packets
-        assert leader.dispatcher.pending_routes() == {"web"}
+        assert leader.dispatcher.feeds().router.pending() == {"web"}
         slow.ready.set()
-        await eventually("the router serves the route", lambda: not leader.dispatcher.pending_routes())
+        await eventually("the router serves the route", lambda: not leader.dispatcher.feeds().router.pending())
 
         errors = (RouteError("web", "refused"),)
         proxy.report(draining=("t1",), errors=errors)

@@ -9,8 +9,9 @@ from core.codec import encode
 from core.errors import ResourceExhausted
 from core.model import IngressAck, Node, NodeSpec, PortError, TaskState, TaskStatus
 from manager.dispatcher.inbox import MAX_STATUSES
-from manager.dispatcher.nodes import MAX_PORT_ERRORS, MAX_TEXT, with_port_errors
+from manager.dispatcher.nodes import MAX_TEXT
 from manager.dispatcher.writes import WriteQueue
+from manager.networks.port_feed import MAX_PORT_ERRORS, with_port_errors
 from manager.state.store import Transaction
 from raft import MAX_COMMAND
 from tests.support.fakes.clock import ManualClock

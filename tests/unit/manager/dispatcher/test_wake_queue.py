@@ -55,17 +55,16 @@ async def test_other_waiters_do_not_slow_down_a_broadcast() -> None:
 @pytest.mark.parametrize(
     "broadcast",
     [
-        AgentSession.send_ports,
-        lambda session: session.send_networks(is_broadcast=True),
+        lambda session: session.send(is_broadcast=True),
         lambda session: session.send_info(SessionInfo(), is_broadcast=True),
     ],
-    ids=["ports", "networks", "info"],
+    ids=["feed", "info"],
 )
 async def test_session_with_a_new_task_does_not_wait_for_a_broadcast(broadcast) -> None:
     wake_queue = WakeQueue()
-    sessions = [AgentSession(f"s{number}", f"n{number}", Role.WORKER, 1, wake_queue) for number in range(100)]
+    sessions = [AgentSession(f"s{number}", f"n{number}", Role.WORKER, 1, (), wake_queue) for number in range(100)]
     for session in sessions:
         broadcast(session)
-    sessions[-1].touch("task")
+    sessions[-1].send()
     await asyncio.sleep(0)
     assert [session._awake.is_set() for session in sessions[-2:]] == [False, True]

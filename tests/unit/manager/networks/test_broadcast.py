@@ -1,77 +1,78 @@
 """How often the leader tells the agents' sessions about changes of the published ports."""
 
-import asyncio
-
-import pytest
+from collections.abc import Callable
 
 from core.model import Node
-from manager.networks import port_feed
+from manager.dispatcher.feed import Feed
 from manager.networks.ingress_state import IngressTable, NodePorts
-from manager.networks.port_feed import IngressBroadcast
-from manager.state.store import Store
-
-
-class Session:
-    def __init__(self) -> None:
-        self.received = 0
-        self.ports = NodePorts()
-
-    def send_ports(self) -> None:
-        self.received += 1
+from manager.networks.port_feed import PortFeed
+from manager.state.store import Store, encode_entry
+from proto.dispatcher_pb2 import Register
+from tests.support.fakes.clock import ManualClock
+from tests.support.fakes.feeds import CountingSession, term_without_writes
 
 
 class World:
-    def __init__(self, sessions: int = 1) -> None:
-        self.tx = Store().transaction()
-        self.table = IngressTable(self.tx, 1)
-        self.sessions = {f"n{number}": Session() for number in range(sessions)}
-        self.broadcast = IngressBroadcast(self.table, self.sessions)
+    def __init__(self) -> None:
+        self.store = Store()
+        self.sessions = {name: CountingSession(name) for name in ("n1", "n2", "n3")}
+        self.timers: list[tuple[float, Callable[[], None]]] = []
+        term = term_without_writes(self.store, ManualClock(), self._call_later, self.sessions)
+        feed = PortFeed(term, Feed(term), Feed(term))
+        self.store.watch(feed.observe)
+        for session in self.sessions.values():
+            feed.open(session, Register())
 
     def change(self) -> None:
-        mark = self.tx.mark
-        self.tx.create(Node(id=f"node {mark}"))
-        assert self.table.observe(self.tx, self.tx.events_since(mark), self.table.version + 1).is_new
-        self.broadcast.changed()
+        tx = self.store.transaction()
+        tx.create(Node(id=f"node {self.store.index}"))
+        changes = tx.changes()
+        tx.rollback()
+        self.store.apply(self.store.index + 1, b"", encode_entry(changes, 0, self.store.spec))
+
+    def fire(self) -> float:
+        """Run the only timer, and return its delay."""
+        ((delay, act),), self.timers = self.timers, []
+        act()
+        return delay
 
     def received(self) -> set[int]:
-        return {session.received for session in self.sessions.values()}
+        return {session.broadcasts for session in self.sessions.values()}
 
-    async def turns(self, count: int) -> None:
-        for _ in range(count):
-            await asyncio.sleep(0)
-
-
-async def test_change_is_sent_to_every_session_without_delay() -> None:
-    world = World(sessions=3)
-    running = asyncio.create_task(world.broadcast.run())
-    await world.turns(1)
-    world.change()
-    await world.turns(10)
-    assert world.received() == {1}
-    running.cancel()
+    def _call_later(self, seconds: float, act: Callable[[], None]) -> object:
+        self.timers.append((seconds, act))
+        return act
 
 
-async def test_changes_wait_during_the_pause_after_a_broadcast(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(port_feed, "_BYTES_PER_SECOND", 1)
+def test_change_is_sent_to_every_session_without_delay() -> None:
     world = World()
-    running = asyncio.create_task(world.broadcast.run())
-    await world.turns(1)
     world.change()
-    await world.turns(5)
+    assert (world.fire(), world.received()) == (0, {1})
+    world.fire()
+    assert (world.received(), world.timers) == ({1}, [])
+    world.change()
+    assert (world.fire(), world.received()) == (0, {2})
+
+
+def test_changes_wait_during_the_pause_after_a_broadcast() -> None:
+    world = World()
+    world.change()
+    world.fire()
     for _ in range(5):
         world.change()
-        await world.turns(5)
-    assert world.received() == {1}, "the broadcast pauses"
-    running.cancel()
+    assert world.received() == {1}
+    assert world.fire() > 0
+    assert world.received() == {2}
 
 
 def test_node_with_an_older_version_of_pyswarm_receives_each_whole_state_once() -> None:
-    world = World()
-    ports = NodePorts()
+    world, ports = World(), NodePorts()
+    table = IngressTable(world.store, 0)
+    world.store.watch(lambda commit: table.observe(world.store, commit.events, commit.index))
     sent = []
-    for changes in (0, 0, 2, 0):
+    for changes in (1, 0, 2, 0):
         for _ in range(changes):
             world.change()
-        message = ports.next(world.table, ())
+        message = ports.next(table, ())
         sent.append(message and message.ingress.version)
     assert sent == [1, None, 3, None]

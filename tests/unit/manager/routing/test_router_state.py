@@ -22,12 +22,15 @@ from core.model import (
 from core.model.routes import Route
 from core.model.routing import RouterAck, RouterChange, RouterState, RouteServer
 from core.model.status import CanaryStatus
+from manager.dispatcher.feed import Feed
 from manager.networks import change_log
 from manager.routing import router_state
-from manager.routing.feed import RouterSync
-from manager.routing.router_state import NodeRouter
+from manager.routing.feed import RouterFeed
 from manager.routing.settings import ROUTER_ID
 from manager.state.store import Kind, Store, Transaction, encode_entry
+from proto.dispatcher_pb2 import Register
+from tests.support.fakes.clock import ManualClock
+from tests.support.fakes.feeds import CountingSession, term_without_writes
 from tests.support.memory.router_world import (
     INGRESS,
     SHOP,
@@ -44,14 +47,17 @@ from worker.feeds.router import RouterCopy
 WEB = routed_service(SHOP)
 
 
-class Session:
-    def __init__(self, node_id: str) -> None:
-        self.router = NodeRouter(node_id)
+class Session(CountingSession):
+    def __init__(self, node_id: str, feed: RouterFeed) -> None:
+        super().__init__(node_id)
         self.copy = RouterCopy()
-        self.is_due = True
+        self.send(feed)
+        feed.open(self, Register())
 
-    def send_router(self) -> None:
-        self.is_due = True
+
+def new_feed(store: Store, sessions: dict[str, Session], release: Callable[[str], None]) -> RouterFeed:
+    term = term_without_writes(store, ManualClock(), print, sessions, release)
+    return RouterFeed(term, Feed(term), print)
 
 
 class World:
@@ -66,9 +72,10 @@ class World:
 
     def lead(self) -> None:
         self._unwatch()
-        self.sessions = {node.id: Session(node.id) for node in self.store.nodes()}
-        self.sync = RouterSync(self.store, self.sessions, self.released.append)
-        self._unwatch = self.store.watch(self.sync.store_changed)
+        self.sessions: dict[str, Session] = {}
+        self.feed = new_feed(self.store, self.sessions, self.released.append)
+        self.sessions |= {node.id: Session(node.id, self.feed) for node in self.store.nodes()}
+        self._unwatch = self.store.watch(self.feed.observe)
 
     def write(self, decide: Callable[[Transaction], None]) -> None:
         tx = self.store.transaction()
@@ -86,8 +93,8 @@ class World:
     def changes(self, node_id: str = "n1") -> list[RouterChange]:
         """Return what the node's session sends, if the leader has woken it."""
         session = self.sessions[node_id]
-        messages = self.sync.next_messages(session) if session.is_due else []
-        session.is_due = False
+        messages = self.feed.next(session) if session.wakes else []
+        session.wakes = 0
         changes = [decode(RouterChange, message.router_change) for message in messages]
         for change in changes:
             session.copy.apply(change)
@@ -101,7 +108,7 @@ class World:
         return tuple(server for service in self.state().services for server in service.servers)
 
     def ack(self, node_id: str = "n1", *draining: str) -> None:
-        self.sync.acked(node_id, RouterAck(self.state(node_id).version, draining=draining))
+        self.feed.acked(node_id, RouterAck(self.state(node_id).version, draining=draining))
 
 
 def stopping(task: Task) -> Task:
@@ -275,8 +282,8 @@ def test_changes_add_up_to_the_state_of_a_new_leader(seed: int, monkeypatch: pyt
             rng.choice("pqr")
         )
         if rng.random() < 0.3:
-            fresh = Session("n1")
-            for message in RouterSync(world.store, {}, print).next_messages(fresh):
+            fresh = Session("n1", feed := new_feed(world.store, {}, print))
+            for message in feed.next(fresh):
                 fresh.copy.apply(decode(RouterChange, message.router_change))
             assert replace(world.state(), version=0) == replace(fresh.copy.state(), version=0)
 
@@ -286,13 +293,13 @@ def test_task_is_released_after_all_routers_have_drained_it() -> None:
     world = World(WEB, task, router_task("n3"))
     before = world.state().version
     world.put(stopping(task))
-    world.sync.acked("n1", RouterAck(before))
+    world.feed.acked("n1", RouterAck(before))
     world.ack("n3")
     world.ack("n1", task.id)
-    assert world.sync.is_draining(task)
+    assert world.feed.awaits_responses(task)
     assert task.id not in world.released
     world.ack("n1")
-    assert not world.sync.is_draining(task)
+    assert not world.feed.awaits_responses(task)
     assert world.released[-1] == task.id
 
 
@@ -310,7 +317,7 @@ def test_task_of_a_removed_service_is_drained() -> None:
     world = World(WEB, task)
     world.delete(Service, WEB.id)
     world.ack("n1", task.id)
-    assert world.sync.is_draining(task)
+    assert world.feed.awaits_responses(task)
 
 
 def test_new_leader_keeps_the_servers_and_continues_the_drain() -> None:
@@ -321,20 +328,20 @@ def test_new_leader_keeps_the_servers_and_continues_the_drain() -> None:
     world.lead()
     world.put(routing_node("n1", NodeState.UNKNOWN), routing_node("n2", NodeState.UNKNOWN))
     assert [change.services for change in world.changes()] == [before.services]
-    world.sync.acked("n1", RouterAck(10**9))  # from the cluster before a restored backup
-    assert world.sync.is_draining(old)
+    world.feed.acked("n1", RouterAck(10**9))  # from the cluster before a restored backup
+    assert world.feed.awaits_responses(old)
     world.ack()
-    assert not world.sync.is_draining(old)
+    assert not world.feed.awaits_responses(old)
 
 
 def test_router_starts_after_its_node_has_the_current_state() -> None:
     world, router = World(WEB), router_task("n2", TaskState.ASSIGNED)
     outdated = world.state().version
     world.put(router)
-    world.sync.acked("n2", RouterAck(outdated))
-    assert not world.sync.may_start(router)
+    world.feed.acked("n2", RouterAck(outdated))
+    assert not world.feed.may_start(router)
     world.ack("n2")
-    assert world.sync.may_start(router)
+    assert world.feed.may_start(router)
     assert world.released == [router.id]
 
 
@@ -350,8 +357,8 @@ def test_service_is_pending_until_all_running_routers_serve_it() -> None:
     for item, pending in changes:
         world.put(item)
         world.ack("n1")
-        assert world.sync.pending() == pending
+        assert world.feed.pending() == pending
         world.ack("n2")
-        assert not world.sync.pending()
+        assert not world.feed.pending()
     world.put(router_task("n1", TaskState.FAILED), router_task("n2", TaskState.FAILED))
-    assert world.sync.pending() == {"web", "other"}
+    assert world.feed.pending() == {"web", "other"}

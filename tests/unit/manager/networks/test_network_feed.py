@@ -23,23 +23,13 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.networks.network_feed import BROADCAST_PAUSE, NEW_SERVICE_DELAY, NetworkSync
-from manager.networks.network_state import NodeNetworks
+from manager.networks.network_feed import BROADCAST_PAUSE, NEW_SERVICE_DELAY, NetworkFeed
 from manager.state.store import Store
 from tests.support.fakes.clock import ManualClock
+from tests.support.fakes.feeds import CountingSession, term_without_writes
 
 NODES = 500
 INGRESS = Network("ing", spec=NetworkSpec("ingress", ingress=True), vni=4098, subnets=(Subnet("10.255.0.0/16"),))
-
-
-class Session:
-    def __init__(self, node_id: str) -> None:
-        self.networks = NodeNetworks(node_id)
-        self.wakes = self.broadcasts = 0
-
-    def send_networks(self, is_broadcast: bool = False) -> None:
-        self.wakes += 1
-        self.broadcasts += is_broadcast
 
 
 class Timer:
@@ -54,13 +44,12 @@ class Cluster:
         self.clock = ManualClock()
         self.store = Store()
         self.put(INGRESS, *(_node(number) for number in range(NODES)))
-        self.sessions = {node.id: Session(node.id) for node in self.store.nodes()}
+        self.sessions = {node.id: CountingSession(node.id) for node in self.store.nodes()}
         self.delays: list[float] = []
         self.fire: Callable[[], None] = lambda: None
-        self.sync = NetworkSync(
-            self.store, self.clock, self._call_later, self.sessions, lambda task_id: None, lambda *switch: None
+        self.store.watch(
+            NetworkFeed(term_without_writes(self.store, self.clock, self._call_later, self.sessions)).observe
         )
-        self.store.watch(self.sync.store_changed)
 
     def put(self, *items: StoreObject) -> None:
         transaction = self.store.transaction()

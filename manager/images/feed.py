@@ -1,0 +1,69 @@
+"""Sends each node its orders about images, and stores what it reports about its copies."""
+
+from functools import partial
+from weakref import WeakKeyDictionary
+
+from core.codec import encode
+from core.docker.images import SINCE, images_of
+from core.ids import IdSource
+from core.model import Task
+from manager.dispatcher.feed import Feed, Session, Term
+from manager.images.cache import is_cache_on, switches_cache
+from manager.images.downloads import Downloader, ImageDownloads
+from manager.images.node_orders import ImageChanges, NodeImageOrders
+from manager.images.orders import record_status
+from manager.state.replicator import Replicator
+from manager.state.store import Commit
+from manager.state.store.level import level_of
+from manager.storage.feed import VolumeFeed
+from proto import dispatcher_pb2 as pb
+from proto import model_pb2
+
+
+class ImageFeed(Feed):
+    def __init__(
+        self, term: Term, volumes: VolumeFeed, replicator: Replicator, ids: IdSource, downloader: Downloader | None
+    ) -> None:
+        super().__init__(term)
+        self.receivers = {"images": self._receive}
+        volumes.followers.append(self)  # the jobs of volumes pull images
+        self._volumes = volumes
+        self._downloads = ImageDownloads(term.store, replicator, term.clock, ids, downloader, self._send_to_all)
+        self._sent: WeakKeyDictionary[Session, NodeImageOrders] = WeakKeyDictionary()
+
+    def close(self) -> None:
+        self._downloads.close()
+
+    def observe(self, commit: Commit) -> None:
+        store, sessions = self.term.store, self.term.sessions
+        for _, item, _ in commit.events:
+            if isinstance(item, Task) and item.node_id in sessions and (images_of(item.spec) or is_cache_on(store)):
+                sessions[item.node_id].send(self)
+        if any(map(switches_cache, commit.events)):
+            self._send_to_all()
+        if (changes := ImageChanges(store, commit.events)).ids:
+            for node_id, session in sessions.items():
+                if self._sent[session].note(changes):
+                    session.send(self, is_broadcast=node_id not in changes.holders)
+
+    def open(self, session: Session, registration: pb.Register) -> None:
+        self._sent[session] = NodeImageOrders(session.node_id)
+        self._sent[session].is_accepted = registration.accepts_images
+
+    def next(self, session: Session) -> list[pb.DispatcherMessage]:
+        """Return nothing if the node or the cluster is too old for images."""
+        sent, store = self._sent[session], self.term.store
+        if not sent.is_accepted or level_of(store) < SINCE:
+            return []
+        orders = sent.next(store, self._volumes.sent.get(session), self._downloads.find)
+        return [] if orders is None else [pb.DispatcherMessage(images=encode(orders))]
+
+    def _send_to_all(self) -> None:
+        for session in self.term.sessions.values():
+            session.send(self, is_broadcast=True)
+
+    def _receive(self, session: Session, message: model_pb2.NodeImages) -> None:
+        for image, status in self._sent[session].receive(self.term.store, message):
+            decide = partial(record_status, node_id=session.node_id, status=status)
+            self.term.write(session, decide, encode(image).ByteSize())
+        session.send(self)

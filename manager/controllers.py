@@ -24,10 +24,9 @@ from manager.routing.router_keeper import RouterKeeper
 from manager.routing.traffic import ServiceTraffic
 from manager.scheduler import Scheduler
 from manager.state.controller_runner import Controller
-from manager.storage.paths.advice import access_of
 from manager.storage.paths.keeper import PathKeeper
+from manager.storage.placement import DataPlacement
 from manager.storage.volumes.keeper import VolumeKeeper
-from manager.storage.volumes.placement import VolumePlacement
 from manager.workloads.autoscaler.controller import Autoscaler
 from manager.workloads.autoscaler.readings import Readings
 from manager.workloads.cron import CronScheduler
@@ -63,7 +62,7 @@ def new_controllers(
         Starter(),
         StartOrder(),
         Allocator(),
-        Scheduler(is_suspect, homes=VolumePlacement(ids), find_paths=access_of),
+        Scheduler(is_suspect, storage=DataPlacement(ids)),
         Reaper(),
         VersionReaper(),
         ImageKeeper(),

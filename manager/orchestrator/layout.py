@@ -1,8 +1,8 @@
 """Chooses the next task to move, and its new node. Each move spreads a replicated service better over the nodes.
 
-Spread preferences divide the nodes into groups, such as datacenters and their racks. The parts of a group are smaller
-groups or single nodes. The group is balanced if the task counts of its parts differ by at most one. Once all groups are
-balanced, tasks move to nodes with a lower load. The load of a node is the number of its tasks of all services.
+Spread preferences divide the nodes into failure domains, such as datacenters and their racks. The parts of a domain are
+smaller domains or single nodes. The domain is balanced if the task counts of its parts differ by at most one. Once all
+domains are balanced, tasks move to nodes with a lower load: the number of their tasks of all services.
 """
 
 from collections import Counter, defaultdict
@@ -101,7 +101,7 @@ class Layout:
         ]
         load_moves: list[tuple[int, _Path, _Path]] = []
         for depth in self._depths:
-            fullest, emptiest = self._by_group(sources, depth), self._by_group(targets, depth)
+            fullest, emptiest = self._by_domain(sources, depth), self._by_domain(targets, depth)
             for place in sorted(fullest.keys() & emptiest.keys()):
                 source = max(fullest[place], key=lambda path: self._usage(path, depth))
                 target = min(emptiest[place], key=lambda path: self._usage(path, depth))
@@ -117,9 +117,9 @@ class Layout:
     def _load_moves(
         self, sources: Iterable[_Path], targets: Iterable[_Path], depth: int
     ) -> Iterator[tuple[int, _Path, _Path]]:
-        """Yield (load difference, source, target) for moves that keep a balanced group balanced.
+        """Yield (load difference, source, target) for moves that keep a balanced domain balanced.
 
-        The source and the target are nodes in different parts of the group. The source's part has one task more than
+        The source and the target are nodes in different parts of the domain. The source's part has one task more than
         the target's part, so a move swaps these counts.
         """
         givers, takers = self._by_count(sources, depth), self._by_count(targets, depth)
@@ -153,8 +153,8 @@ class Layout:
             found[self._counts[path[: depth + 1]]].append(path)
         return found
 
-    def _by_group(self, paths: Iterable[_Path], depth: int) -> Mapping[_Path, list[_Path]]:
-        """Nodes of the same group have the same first `depth` path elements."""
+    def _by_domain(self, paths: Iterable[_Path], depth: int) -> Mapping[_Path, list[_Path]]:
+        """Nodes of the same domain have the same first `depth` path elements."""
         found: dict[_Path, list[_Path]] = defaultdict(list)
         for path in paths:
             found[path[:depth]].append(path)

@@ -283,11 +283,11 @@ class Rollout:
             limit = format_duration(PLACEMENT_LIMIT)
             self._failed[slot] = f"because task {task.id} has found no node for {limit}: {task.status.err}"
 
-    def _wait_until(self, slot: Slot, until: int, now: int, group: set[Slot]) -> bool:
-        """If the time `until` (ns) is in the future, add the slot to `group` and return True."""
+    def _wait_until(self, slot: Slot, until: int, now: int, waiting: set[Slot]) -> bool:
+        """If the time `until` (ns) is in the future, add the slot to `waiting` and return True."""
         if until <= now:
             return False
-        group.add(slot)
+        waiting.add(slot)
         self.timers.set(slot, until)
         return True
 
@@ -297,8 +297,8 @@ class Rollout:
         self.waiting.pop(slot, None)
         self._unplaceable.pop(slot, None)
         self.timers.clear(slot)
-        for group in (self.starting, self.overlapping, self.retried, self.delayed, self.monitored, self.disconnected):
-            group.discard(slot)
+        for slots in (self.starting, self.overlapping, self.retried, self.delayed, self.monitored, self.disconnected):
+            slots.discard(slot)
         self._overdue.discard(slot)
         self._excused.discard(slot)
         self._still_unplaced.discard(slot)

@@ -202,9 +202,9 @@ def claimants(view: View, volume: Volume) -> list[Task]:
     return view.find(Task, "volume", volume.id)
 
 
-def group_of(view: View, volume: Volume) -> list[Volume]:
+def moving_together(view: View, volume: Volume) -> list[Volume]:
     """Return the volume, and all volumes of its home that must stay with it because a task or a group uses both."""
-    group, unchecked = {volume.id: volume}, [volume]
+    found, unchecked = {volume.id: volume}, [volume]
     while unchecked:
         for service, slot, mounted in slots_using(view, unchecked.pop().spec.name):
             for each in {slot} if mounted.is_per_slot else _slots_to_check(view, service):
@@ -212,10 +212,10 @@ def group_of(view: View, volume: Volume) -> list[Volume]:
                 if all(binding.mounted.name != mounted.name for binding in bindings):
                     continue
                 for other in (binding.volume for binding in bindings):
-                    if other is not None and other.node_id == volume.node_id and other.id not in group:
-                        group[other.id] = other
+                    if other is not None and other.node_id == volume.node_id and other.id not in found:
+                        found[other.id] = other
                         unchecked.append(other)
-    return list(group.values())
+    return list(found.values())
 
 
 def _slots_to_check(view: View, service: Service) -> set[int]:
@@ -235,7 +235,7 @@ def moves_on_drain(view: View, volume: Volume, home: Node) -> bool:
         return False
     if home.spec.labels.get(MOVE_ON_DRAIN, "").lower() == "true":
         return True
-    return any(policy_of(view, each.labels) is Policy.MOVE for each in group_of(view, volume))
+    return any(policy_of(view, each.labels) is Policy.MOVE for each in moving_together(view, volume))
 
 
 def must_be_replaced(view: View, task: Task) -> bool:

@@ -3,43 +3,54 @@
 The scheduler places them one at a time, because each may decide a volume's home.
 """
 
-from collections.abc import Callable
+from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
 from core.model import Node, Task, VolumeClaim
-from manager.scheduler.requirements import PathAccess
 from manager.state.store import Transaction, View
 from manager.state.worklist import Worklist
 
-FindPaths = Callable[[View, Task], PathAccess | None]
-"""Returns None for a task that needs no path."""
 
-
-class Route(NamedTuple):
-    """Where a task must run. If all fields are empty, any suitable node may take it."""
+class Destination(NamedTuple):
+    """Where the data of a task allows it to run. With the defaults, any suitable node may take it."""
 
     node_id: str = ""
     may_leave: bool = False
     """Whether another node may take the task if this node cannot."""
     reason: str = ""
     """Why the task must wait."""
+    is_pending: bool = False
+    """Whether the wait is a normal step of a start."""
+    among: frozenset[str] | None = None
+    """The ids of the only nodes that may take the task."""
+    claimants: tuple[Task, ...] = ()
+    """The tasks that must claim their data on the chosen node. The first one is the reason for `node_id`."""
 
 
-class Homes(Protocol):
-    def concerns(self, view: View, task: Task) -> bool:
-        """Return whether the task has bound volumes. The other methods need such a task."""
+class Storage(Protocol):
+    """Answers which nodes have a task's data."""
+
+    def begin_step(self) -> None:
+        """Forget the answers of the scheduler's last step."""
         ...
 
-    def route(self, tx: Transaction, task: Task, now: int) -> Route:
-        """Return where the task must run. The node's state and availability are already checked."""
+    def concerns(self, view: View, task: Task) -> bool:
+        """Return whether the task's data limits its nodes."""
+        ...
+
+    def locate(self, tx: Transaction, tasks: Sequence[Task], node_id: str, now: int) -> Destination:
+        """Return where the tasks can run together. `node_id` is their node if it is fixed already.
+
+        The state and availability of the returned node are already checked.
+        """
         ...
 
     def explain(self, view: View, task: Task, node: Node, objection: str) -> str:
-        """Return the reason for a task that waits because of an objection to the home of its volumes."""
+        """Return the reason for a claimant that waits because of an objection to the node with its data."""
         ...
 
     def claim(self, tx: Transaction, task: Task, node: Node, now: int) -> tuple[VolumeClaim, ...]:
-        """Make `node` the home of the task's volumes, and return the task's claims."""
+        """Make `node` the home of the claimant's data, and return its claims."""
         ...
 
 

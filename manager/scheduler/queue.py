@@ -1,4 +1,4 @@
-"""Tasks that wait for a node, in groups with the same requirements."""
+"""Tasks that wait for a node, in batches with the same requirements."""
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
@@ -10,20 +10,20 @@ from manager.scheduler.nodes import Changes
 from manager.scheduler.requirements import Requirements, RequirementsCache
 from manager.scheduler.spread import labels_of
 
-GroupKey = tuple[str, int, str, tuple[PortConfig, ...]]
+BatchKey = tuple[str, int, str, tuple[PortConfig, ...]]
 """The service's id, its spec version, the preset node's id and the ports.
 
 Only tasks of global services have a preset node. Tasks of one spec version can have different ports.
 """
 
-LARGE_GROUP = 200
-"""Each waiting task stores the reason why it waits. In a group with more than LARGE_GROUP tasks, this reason changes at
+LARGE_BATCH = 200
+"""Each waiting task stores the reason why it waits. In a batch with more than LARGE_BATCH tasks, this reason changes at
 most once per REASON_INTERVAL, to limit the writes."""
 REASON_INTERVAL = 10 * SECOND
 """In ns."""
 
 
-class Group:
+class Batch:
     """Waiting tasks with the same key. An explained task has a stored reason why it waits."""
 
     __slots__ = (
@@ -42,14 +42,14 @@ class Group:
         "waits_on",
     )
 
-    def __init__(self, key: GroupKey, requirements: Requirements, preferences: Sequence[str]) -> None:
+    def __init__(self, key: BatchKey, requirements: Requirements, preferences: Sequence[str]) -> None:
         self.key = key
         self.service_id, self.spec_version, self.node_id, _ = key
         self.requirements = requirements
         self.preferences = preferences
         self.waits_on: Requirements | str = self.node_id or requirements
         self.suspended = False
-        """Whether the group waits for a change of the nodes."""
+        """Whether the batch waits for a change of the nodes."""
         self._reason = ""
         self._outdated = False
         """Whether the explained tasks still have an earlier reason."""
@@ -83,7 +83,7 @@ class Group:
             self._outdated = bool(self._explained)
         if not self._outdated:
             return None
-        if len(self._explained) > LARGE_GROUP and now < self._reason_time + REASON_INTERVAL:
+        if len(self._explained) > LARGE_BATCH and now < self._reason_time + REASON_INTERVAL:
             return self._reason_time + REASON_INTERVAL
         self._unexplained = {**self._explained, **self._unexplained}
         self._explained = {}
@@ -105,98 +105,98 @@ class Group:
 
 
 class Queue:
-    """Groups to schedule now, and groups that wait for a change of the nodes.
+    """Batches to schedule now, and batches that wait for a change of the nodes.
 
-    Groups with equal requirements can use the same nodes. So after a change of the nodes, only the first of these
-    groups is tried. The next group is tried if the first group finds a node.
+    Batches with equal requirements can use the same nodes. So after a change of the nodes, only the first of these
+    batches is tried. The next batch is tried if the first batch finds a node.
     """
 
     def __init__(self, cache: RequirementsCache) -> None:
         self._cache = cache
-        self._groups: dict[GroupKey, Group] = {}
+        self._batches: dict[BatchKey, Batch] = {}
         # After many deletions, an OrderedDict finds its first key faster than a dict.
-        self._due_on_node: OrderedDict[GroupKey, None] = OrderedDict()
-        self._due: OrderedDict[GroupKey, None] = OrderedDict()
-        self._waiting: dict[Requirements | str, OrderedDict[GroupKey, None]] = {}
+        self._due_on_node: OrderedDict[BatchKey, None] = OrderedDict()
+        self._due: OrderedDict[BatchKey, None] = OrderedDict()
+        self._waiting: dict[Requirements | str, OrderedDict[BatchKey, None]] = {}
         self._reasons: dict[Requirements | str, str] = {}
-        """The latest reason why groups with equal requirements wait."""
-        self._wake_times: dict[GroupKey, int] = {}
-        """The times (ns) at which waiting groups are tried even if no node has changed."""
+        """The latest reason why batches with equal requirements wait."""
+        self._wake_times: dict[BatchKey, int] = {}
+        """The times (ns) at which waiting batches are tried even if no node has changed."""
 
     def add(self, task: Task) -> None:
         key = key_of(task)
-        group = self._groups.get(key)
-        if group is None:
-            group = self._groups[key] = Group(key, self._cache.of(task), _preferences_of(task))
-        if group.add(task.id):
-            self._activate(group)
+        batch = self._batches.get(key)
+        if batch is None:
+            batch = self._batches[key] = Batch(key, self._cache.of(task), _preferences_of(task))
+        if batch.add(task.id):
+            self._activate(batch)
 
-    def group_for(self, task: Task) -> Group:
-        """Return an empty group for tasks like `task`. It is not in the queue."""
-        return Group(key_of(task), self._cache.of(task), _preferences_of(task))
+    def batch_for(self, task: Task) -> Batch:
+        """Return an empty batch for tasks like `task`. It is not in the queue."""
+        return Batch(key_of(task), self._cache.of(task), _preferences_of(task))
 
     def discard(self, task: Task) -> None:
-        group = self._groups.get(key_of(task))
-        if group is not None:
-            group.discard(task.id)
-            if not group:
-                self._resume(group)
-                self.suspend(group)
+        batch = self._batches.get(key_of(task))
+        if batch is not None:
+            batch.discard(task.id)
+            if not batch:
+                self._resume(batch)
+                self.suspend(batch)
 
     def wake(self, changes: Changes) -> None:
         for waits_on in [waits_on for waits_on in self._waiting if changes.affects(waits_on)]:
             if isinstance(waits_on, str):
-                # Groups with the same preset node may have different requirements, so try each group.
+                # Batches with the same preset node may have different requirements, so try each batch.
                 self._wake_all(waits_on)
             else:
                 self._wake_next(waits_on)
 
-    def node_found(self, group: Group) -> None:
-        """Wake the next group with equal requirements, because it may also find a node."""
-        if not group.node_id:
-            self._wake_next(group.waits_on)
+    def node_found(self, batch: Batch) -> None:
+        """Wake the next batch with equal requirements, because it may also find a node."""
+        if not batch.node_id:
+            self._wake_next(batch.waits_on)
 
-    def no_node_found(self, group: Group, reason: str) -> None:
-        """If the reason is new, wake all groups with equal requirements, so that their tasks get the new reason too."""
-        if not group.node_id and self._reasons.get(group.waits_on) != reason:
-            self._wake_all(group.waits_on)
-            self._reasons[group.waits_on] = reason
+    def no_node_found(self, batch: Batch, reason: str) -> None:
+        """If the reason is new, wake all batches with equal requirements, so that their tasks get it too."""
+        if not batch.node_id and self._reasons.get(batch.waits_on) != reason:
+            self._wake_all(batch.waits_on)
+            self._reasons[batch.waits_on] = reason
 
     def wake_due(self, now: int) -> None:
         for key in [key for key, time in self._wake_times.items() if time <= now]:
-            self._activate(self._groups[key])
+            self._activate(self._batches[key])
 
     def wake_times(self) -> Iterable[int]:
         return self._wake_times.values()
 
-    def due(self) -> Iterator[Group]:
-        """Yield the next group to schedule, until all groups are suspended.
+    def due(self) -> Iterator[Batch]:
+        """Yield the next batch to schedule, until all batches are suspended.
 
-        Groups with a preset node come first. The groups take turns, so that large groups do not block the others.
+        Batches with a preset node come first. The batches take turns, so that large batches do not block the others.
         """
         while queue := self._due_on_node or self._due:
             key = next(iter(queue))
             queue.move_to_end(key)
-            yield self._groups[key]
+            yield self._batches[key]
 
-    def suspend(self, group: Group, until: int | None = None) -> None:
-        """Let the group wait for a change of the nodes, at most until the time `until` (ns).
+    def suspend(self, batch: Batch, until: int | None = None) -> None:
+        """Let the batch wait for a change of the nodes, at most until the time `until` (ns).
 
-        An empty group is removed instead.
+        An empty batch is removed instead.
         """
-        self._due_on_node.pop(group.key, None)
-        self._due.pop(group.key, None)
-        if not group:
-            del self._groups[group.key]
-            # After a change of the nodes, perhaps only this group was activated. It has no tasks left, so the next
-            # group with equal requirements must try the nodes instead.
-            self.node_found(group)
-            self._forget_reason(group.waits_on)
+        self._due_on_node.pop(batch.key, None)
+        self._due.pop(batch.key, None)
+        if not batch:
+            del self._batches[batch.key]
+            # After a change of the nodes, perhaps only this batch was activated. It has no tasks left, so the next
+            # batch with equal requirements must try the nodes instead.
+            self.node_found(batch)
+            self._forget_reason(batch.waits_on)
             return
-        group.suspended = True
-        self._waiting.setdefault(group.waits_on, OrderedDict())[group.key] = None
+        batch.suspended = True
+        self._waiting.setdefault(batch.waits_on, OrderedDict())[batch.key] = None
         if until is not None:
-            self._wake_times[group.key] = until
+            self._wake_times[batch.key] = until
 
     @property
     def has_waiting(self) -> bool:
@@ -204,32 +204,32 @@ class Queue:
 
     def _wake_next(self, waits_on: Requirements | str) -> None:
         if waiting := self._waiting.get(waits_on):
-            self._activate(self._groups[next(iter(waiting))])
+            self._activate(self._batches[next(iter(waiting))])
 
     def _wake_all(self, waits_on: Requirements | str) -> None:
         for key in list(self._waiting.get(waits_on, ())):
-            self._activate(self._groups[key])
+            self._activate(self._batches[key])
 
-    def _activate(self, group: Group) -> None:
-        self._resume(group)
-        (self._due_on_node if group.node_id else self._due)[group.key] = None
+    def _activate(self, batch: Batch) -> None:
+        self._resume(batch)
+        (self._due_on_node if batch.node_id else self._due)[batch.key] = None
 
-    def _resume(self, group: Group) -> None:
-        if group.suspended:
-            group.suspended = False
-            self._wake_times.pop(group.key, None)
-            waiting = self._waiting[group.waits_on]
-            del waiting[group.key]
+    def _resume(self, batch: Batch) -> None:
+        if batch.suspended:
+            batch.suspended = False
+            self._wake_times.pop(batch.key, None)
+            waiting = self._waiting[batch.waits_on]
+            del waiting[batch.key]
             if not waiting:
-                del self._waiting[group.waits_on]
-                self._forget_reason(group.waits_on)
+                del self._waiting[batch.waits_on]
+                self._forget_reason(batch.waits_on)
 
     def _forget_reason(self, waits_on: Requirements | str) -> None:
         if waits_on not in self._waiting:
             self._reasons.pop(waits_on, None)
 
 
-def key_of(task: Task) -> GroupKey:
+def key_of(task: Task) -> BatchKey:
     return task.service_id, task.spec_version, task.node_id, task.ports
 
 

@@ -58,16 +58,6 @@ _ANYWHERE = Placement()
 _MAX_CACHED = 10_000
 
 
-class PathAccess(NamedTuple):
-    """The nodes on which a task may use the sources of its bind mounts."""
-
-    node_ids: frozenset[str]
-    reason: str = ""
-    """Why the task waits; empty if one of the nodes takes tasks."""
-    is_pending: bool = False
-    """Whether the wait is a normal step of a start."""
-
-
 class Requirements(NamedTuple):
     """Services with equal requirements share one index of suitable nodes."""
 

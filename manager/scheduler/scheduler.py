@@ -10,15 +10,15 @@ from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskStat
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import NEVER_PLACED
-from manager.scheduler.bound import BoundTasks, FindPaths, Homes, Route
+from manager.scheduler.bound import BoundTasks, Destination, Storage
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import NO_SUITABLE_NODE, READY, explain, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.pool import Pool
-from manager.scheduler.queue import Group, Queue, key_of
-from manager.scheduler.requirements import PathAccess, Requirements, RequirementsCache, features_of, special_features
-from manager.scheduler.sidecars import describe_group, joint_paths, joint_requirements, joint_route, unplaced_sidecars
+from manager.scheduler.queue import Batch, Queue, key_of
+from manager.scheduler.requirements import Requirements, RequirementsCache, features_of, special_features
+from manager.scheduler.sidecars import describe_group, joint_requirements, unplaced_sidecars
 from manager.scheduler.spread import spread, spread_by_labels, stay
 from manager.state.store import Event, EventKind, Transaction, View
 
@@ -34,21 +34,14 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 class Scheduler:
     """Implements `manager.state.controller_runner.Controller`.
 
-    `is_suspect` returns whether the connection to a node is broken. Without `homes`, volumes, paths and
+    `is_suspect` returns whether the connection to a node is broken. Without `storage`, volumes, paths and
     sidecars are ignored.
     """
 
     def __init__(
-        self,
-        is_suspect: Callable[[str], bool],
-        max_tasks: int = MAX_TASKS,
-        homes: Homes | None = None,
-        find_paths: FindPaths = lambda view, task: None,
+        self, is_suspect: Callable[[str], bool], max_tasks: int = MAX_TASKS, storage: Storage | None = None
     ) -> None:
-        self._find_paths = find_paths
-        self._paths: dict[tuple[str, int], PathAccess | None] = {}
-        """The results of `find_paths` in this step, by service and spec version."""
-        self._homes = homes
+        self._storage = storage
         self._is_suspect = is_suspect
         self._max_tasks = max_tasks
         self._unread: Iterator[str] = iter(())
@@ -64,7 +57,8 @@ class Scheduler:
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
-        self._paths.clear()
+        if self._storage is not None:
+            self._storage.begin_step()
         if any(event.kind is not EventKind.UPDATE and is_encrypted_ingress(event.object) for event in events):
             return self.start(tx, now)  # the requirements of all tasks with published ports or routes change
         for event in events:
@@ -78,7 +72,7 @@ class Scheduler:
         if left <= 0:
             return now
         for item in self._due():
-            if isinstance(item, Group):
+            if isinstance(item, Batch):
                 left -= max(1, self._schedule(item, tx, now, left))
             else:
                 self._schedule_bound(item, tx, now)
@@ -151,7 +145,7 @@ class Scheduler:
                 self._unwanted.add(task.id)
         elif task.status.state is TaskState.PENDING:
             container = task.spec.container
-            if self._homes is not None and (
+            if self._storage is not None and (
                 container.mounts or container.run_options or task.main is not None or tasks_beside(view, task)
             ):
                 self._bound.due.add(task.id)
@@ -172,8 +166,8 @@ class Scheduler:
                 closed += 1
         return closed
 
-    def _due(self) -> Iterator[Group | str]:
-        """Yield what is due, then what waits and may fit on a changed node: groups, and ids of tasks with mounts.
+    def _due(self) -> Iterator[Batch | str]:
+        """Yield what is due, then what waits and may fit on a changed node: batches, and ids of tasks with mounts.
 
         Tasks with mounts come first, because other tasks could take the room on their only node.
         """
@@ -200,37 +194,35 @@ class Scheduler:
         times = [now + SUSPECT_RETRY] if self._nodes.suspects and has_waiting else []
         return min([*times, *self._queue.wake_times()], default=None)
 
-    def _schedule(self, group: Group, tx: Transaction, now: int, limit: int) -> int:
+    def _schedule(self, batch: Batch, tx: Transaction, now: int, limit: int) -> int:
         """Assign up to `limit` tasks, or store why they have no node. Return the number of processed tasks."""
-        faulty, wanted = self._faulty(group, now), min(limit, len(group))
-        pool = self._pool(group, faulty, tx, wanted)
-        places = self._places(group, pool, faulty, tx, wanted)
+        faulty, wanted = self._faulty(batch, now), min(limit, len(batch))
+        pool = self._pool(batch, faulty, tx, wanted)
+        places = self._places(batch, pool, faulty, tx, wanted)
         placed = 0
-        for task in self._tasks(group, group.first(limit), tx):
+        for task in self._tasks(batch, batch.first(limit), tx):
             info = next(places, None)
             if info is None:
-                return placed + self._store_reason(group, pool.explain(), tx, now, limit - placed)
-            self._nodes.place(_assign(tx, task, info, group.requirements, now), info, group.requirements)
-            group.discard(task.id)
+                return placed + self._store_reason(batch, pool.explain(), tx, now, limit - placed)
+            self._nodes.place(_assign(tx, task, info, batch.requirements, now), info, batch.requirements)
+            batch.discard(task.id)
             placed += 1
-        if not group:
-            self._queue.suspend(group)
+        if not batch:
+            self._queue.suspend(batch)
         elif placed:
-            self._queue.node_found(group)
+            self._queue.node_found(batch)
         return placed
 
     def _schedule_bound(self, task_id: str, tx: Transaction, now: int) -> None:
         """Assign a task with bound volumes, paths or sidecars, or store why it waits. Pass others on to the queue."""
-        task, homes = tx.task(task_id), self._homes
+        task, storage = tx.task(task_id), self._storage
         self._bound.waiting.pop(task_id, None)
-        if task is None or homes is None or not _waits(task):
+        if task is None or storage is None or not _waits(task):
             return
         if task.main is not None and not _has_node(tx.task(task.main.id)):
             return  # it gets its node together with the main task
         members = [task, *unplaced_sidecars(tx, task)]
-        with_volumes = [member for member in members if homes.concerns(tx, member)]
-        paths = joint_paths([self._paths_of(tx, member) for member in members])
-        if not with_volumes and paths is None and len(members) == 1 and task.main is None:
+        if len(members) == 1 and task.main is None and not storage.concerns(tx, task):
             self._queue.add(task)
             return
         self._queue.discard(task)
@@ -238,113 +230,103 @@ class Scheduler:
             reason = late.status.err and f"waits for its sidecar {late.service_name}: {late.status.err}"
             _store_wait(tx, task, reason, now)
             return
-        own = [self._queue.group_for(member) for member in members]
-        group, requirements = own[0], [each.requirements for each in own]
-        group.requirements = joint_requirements(requirements)
-        if paths is not None:
-            group.requirements = group.requirements._replace(path_nodes=paths.node_ids)
-        if paths is not None and paths.reason:
-            routes = [Route(reason=paths.reason)]
-        else:
-            routes = [homes.route(tx, member, now) for member in with_volumes]
+        own = [self._queue.batch_for(member) for member in members]
+        batch, requirements = own[0], [each.requirements for each in own]
+        batch.requirements = joint_requirements(requirements)
+        destination = storage.locate(tx, members, task.node_id if task.main is not None else "", now)
+        if destination.among is not None:
+            batch.requirements = batch.requirements._replace(path_nodes=destination.among)
         if task.main is not None:
-            found = self._beside_main(joint_route([Route(task.node_id), *routes]), group, tx)
+            found = self._beside_main(destination, batch, tx)
         else:
-            route = joint_route(routes)
-            owner = next((member for member, each in zip(with_volumes, routes, strict=False) if each is route), task)
-            found = self._node_for(homes, route, owner, group, tx, now)
+            found = self._node_for(storage, destination, batch, tx, now)
         if isinstance(found, NodeInfo):
             for member, wanted in zip(members, requirements, strict=True):
-                claims = homes.claim(tx, member, found.node, now) if member in with_volumes else ()
+                claims = storage.claim(tx, member, found.node, now) if member in destination.claimants else ()
                 self._nodes.place(_assign(tx, member, found, wanted, now, claims), found, wanted)
                 if claims and self._bound.waiting:
                     self._bound.wake()  # waiting tasks may share a volume that has a new home
             return
         self._bound.waiting[task_id] = None
         if len(members) > 1 and found.startswith(NO_SUITABLE_NODE):
-            found += f"; {describe_group(members, group.requirements)}"
+            found += f"; {describe_group(members, batch.requirements)}"
         for member in members:
-            _store_wait(tx, member, found, now, is_pending=paths is not None and paths.is_pending)
+            _store_wait(tx, member, found, now, destination.is_pending)
 
-    def _beside_main(self, route: Route, group: Group, tx: Transaction) -> NodeInfo | str:
+    def _beside_main(self, destination: Destination, batch: Batch, tx: Transaction) -> NodeInfo | str:
         """Return the node for a sidecar whose main task has one, or the reason why the sidecar waits.
 
         The node may be paused: the main task stays there, and may need the sidecar.
         """
-        info = self._nodes.get(route.node_id)
+        info = self._nodes.get(destination.node_id)
         if info is None:
-            return route.reason or NO_SUITABLE_NODE
+            return destination.reason or NO_SUITABLE_NODE
         self._refresh(info, tx)
-        filters = [item for item in filters_for(group.requirements) if item is not READY]
-        objection = objection_of(info, group.requirements, filters)
+        filters = [item for item in filters_for(batch.requirements) if item is not READY]
+        objection = objection_of(info, batch.requirements, filters)
         return info if objection is None else explain({objection: 1})
 
-    def _paths_of(self, tx: Transaction, task: Task) -> PathAccess | None:
-        key = task.service_id, task.spec_version
-        if key not in self._paths:
-            self._paths[key] = self._find_paths(tx, task)
-        return self._paths[key]
-
     def _node_for(
-        self, homes: Homes, route: Route, task: Task, group: Group, tx: Transaction, now: int
+        self, storage: Storage, destination: Destination, batch: Batch, tx: Transaction, now: int
     ) -> NodeInfo | str:
         """Return the node for a task with bound volumes or paths, or the reason why the task waits."""
-        if route.reason:
-            return route.reason
-        if (home := self._nodes.get(route.node_id)) is not None:
+        if destination.reason:
+            return destination.reason
+        if (home := self._nodes.get(destination.node_id)) is not None:
             self._refresh(home, tx)
-            filters = [item for item in filters_for(group.requirements) if item is not READY or home.suspect]
-            objection = objection_of(home, group.requirements, filters)
+            filters = [item for item in filters_for(batch.requirements) if item is not READY or home.suspect]
+            objection = objection_of(home, batch.requirements, filters)
             if objection is None:
                 return home
             # A broken connection and tasks that are stopping are no reason to leave the data behind.
             is_stopping = any(not claim.counts for claim in home.claims.values())
-            if not route.may_leave or home.suspect or (objection.follows_load and is_stopping):
-                return homes.explain(tx, task, home.node, "; ".join(objection.advise(group.requirements, home)))
-        faulty = self._faulty(group, now)
-        pool = self._pool(group, faulty, tx, 1)
-        return next(self._places(group, pool, faulty, tx, 1), None) or pool.explain()
+            if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
+                advice = "; ".join(objection.advise(batch.requirements, home))
+                return storage.explain(tx, destination.claimants[0], home.node, advice)
+        faulty = self._faulty(batch, now)
+        pool = self._pool(batch, faulty, tx, 1)
+        return next(self._places(batch, pool, faulty, tx, 1), None) or pool.explain()
 
-    def _pool(self, group: Group, faulty: Collection[NodeInfo], tx: Transaction, wanted: int) -> Pool:
+    def _pool(self, batch: Batch, faulty: Collection[NodeInfo], tx: Transaction, wanted: int) -> Pool:
         """Return a pool that contains the best nodes for `wanted` tasks, or else all suitable nodes."""
-        if not group.node_id:
-            if not group.preferences:
-                found = self._nodes.lightest(group.requirements, group.service_id, wanted, faulty)
+        if not batch.node_id:
+            if not batch.preferences:
+                found = self._nodes.lightest(batch.requirements, batch.service_id, wanted, faulty)
                 for info in found:
                     self._refresh(info, tx)
-                small = Pool(group.requirements, (info for info in found if self._nodes.get(info.id) is info))
+                small = Pool(batch.requirements, (info for info in found if self._nodes.get(info.id) is info))
                 if len(small) == wanted:
                     return small
-            return self._nodes.pool(group.requirements)
-        known = self._nodes.get(group.node_id)
+            return self._nodes.pool(batch.requirements)
+        known = self._nodes.get(batch.node_id)
         if known is not None:
             self._refresh(known, tx)
-        still = self._nodes.get(group.node_id)
-        return Pool(group.requirements, [still] if still else [])
+        still = self._nodes.get(batch.node_id)
+        return Pool(batch.requirements, [still] if still else [])
 
     def _places(
-        self, group: Group, pool: Pool, faulty: Collection[NodeInfo], tx: Transaction, wanted: int
+        self, batch: Batch, pool: Pool, faulty: Collection[NodeInfo], tx: Transaction, wanted: int
     ) -> Iterator[NodeInfo]:
         """Yield a node for each task, until no node in `pool` can take another task."""
-        copies = partial(self._nodes.copies, group.service_id)
+        copies = partial(self._nodes.copies, batch.service_id)
 
         def can_take(info: NodeInfo) -> bool:
             self._refresh(info, tx)
             return pool.admits(info)
 
-        if group.node_id:
+        if batch.node_id:
             candidates = stay(pool)
-        elif group.preferences:
-            candidates = spread_by_labels(pool, self._nodes, copies(), faulty, group.preferences, can_take)
+        elif batch.preferences:
+            candidates = spread_by_labels(pool, self._nodes, copies(), faulty, batch.preferences, can_take)
         else:
             candidates = spread(pool, copies, faulty, wanted)
         for info in candidates:
             if can_take(info):
                 yield info
 
-    def _faulty(self, group: Group, now: int) -> set[NodeInfo]:
-        """Return the nodes on which many of the group's tasks have failed recently."""
-        found = self._failures.faulty_nodes(group.service_id, group.spec_version, now)
+    def _faulty(self, batch: Batch, now: int) -> set[NodeInfo]:
+        """Return the nodes on which many of the batch's tasks have failed recently."""
+        found = self._failures.faulty_nodes(batch.service_id, batch.spec_version, now)
         return {info for node_id in found if (info := self._nodes.get(node_id)) is not None}
 
     def _refresh(self, info: NodeInfo, tx: Transaction) -> None:
@@ -360,30 +342,26 @@ class Scheduler:
             self._nodes.put(node)
         self._nodes.update_suspect(info)
 
-    def _store_reason(self, group: Group, reason: str, tx: Transaction, now: int, limit: int) -> int:
+    def _store_reason(self, batch: Batch, reason: str, tx: Transaction, now: int, limit: int) -> int:
         """Store the reason on up to `limit` tasks that do not have it yet."""
-        self._queue.no_node_found(group, reason)
-        later = group.set_reason(reason, now)
-        unexplained = group.take_unexplained(limit)
-        for task in self._tasks(group, unexplained, tx):
+        self._queue.no_node_found(batch, reason)
+        later = batch.set_reason(reason, now)
+        unexplained = batch.take_unexplained(limit)
+        for task in self._tasks(batch, unexplained, tx):
             if task.status.err != reason:
                 tx.change(task, status=replace(task.status, timestamp=now, err=reason))
-        if group.all_explained:
-            self._queue.suspend(group, later)
+        if batch.all_explained:
+            self._queue.suspend(batch, later)
         return len(unexplained)
 
-    def _tasks(self, group: Group, task_ids: Sequence[str], tx: Transaction) -> Iterator[Task]:
-        """Yield the tasks that still wait for a node, and remove all other tasks from the group."""
+    def _tasks(self, batch: Batch, task_ids: Sequence[str], tx: Transaction) -> Iterator[Task]:
+        """Yield the tasks that still wait for a node, and remove all other tasks from the batch."""
         for task_id in task_ids:
             task = tx.task(task_id)
-            if task is None or key_of(task) != group.key or not _waits(task):
-                group.discard(task_id)
-            elif (
-                task.spec.container.mounts
-                and self._homes is not None
-                and (self._homes.concerns(tx, task) or self._paths_of(tx, task))
-            ):
-                group.discard(task_id)  # one of its volumes or paths got a home while it waited
+            if task is None or key_of(task) != batch.key or not _waits(task):
+                batch.discard(task_id)
+            elif task.spec.container.mounts and self._storage is not None and self._storage.concerns(tx, task):
+                batch.discard(task_id)  # one of its volumes or paths got a home while it waited
                 self._bound.due.add(task_id)
             else:
                 yield task

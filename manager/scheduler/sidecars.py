@@ -9,8 +9,7 @@ from core.model import Platform, Task, TaskState
 from core.units import format_size
 from core.words import pluralize
 from manager.queries.sidecars import tasks_beside
-from manager.scheduler.bound import Route
-from manager.scheduler.requirements import PathAccess, Requirements
+from manager.scheduler.requirements import Requirements
 from manager.state.store import View
 
 T = TypeVar("T")
@@ -31,28 +30,6 @@ def unplaced_sidecars(view: View, task: Task) -> list[Task]:
 def joint_requirements(members: Sequence[Requirements]) -> Requirements:
     """Return the requirements of a group. The main task's come first."""
     return reduce(_add, members)
-
-
-def joint_paths(members: Sequence[PathAccess | None]) -> PathAccess | None:
-    """Return the nodes that have the paths of all members; None if no member needs a path."""
-    found = [paths for paths in members if paths is not None]
-    if not found:
-        return None
-    first = next((paths for paths in found if paths.reason), found[0])
-    return first._replace(node_ids=frozenset.intersection(*(paths.node_ids for paths in found)))
-
-
-def joint_route(routes: Sequence[Route]) -> Route:
-    """Return where a group must run, given the routes to its members' volumes."""
-    if waiting := next((route for route in routes if route.reason), None):
-        return waiting
-    pinned = [route for route in routes if route.node_id and not route.may_leave]
-    if len({route.node_id for route in pinned}) > 1:
-        return Route(
-            reason="the main task and its sidecars need one node, but their volumes are on different nodes: "
-            "see `pyswarm volume ls`, and use `pyswarm volume move`"
-        )
-    return next((route for route in (*pinned, *routes) if route.node_id), Route())
 
 
 def describe_group(members: Sequence[Task], wanted: Requirements) -> str:

@@ -54,7 +54,7 @@ def objections_on(view: View, task: Task, node: Node) -> tuple[Objection, ...]:
 
 
 def _group_of(view: View, task: Task) -> list[Task]:
-    """Return the task, and the tasks that need a node together with it. For an example, they are examples too."""
+    """Return the task, and the tasks that need a node with it. For a hypothetical task, add hypothetical sidecars."""
     if task.id:
         main = main_task_of(view, task)
         return [main, *unplaced_sidecars(view, main)] if main.status.state < TaskState.ASSIGNED else [task]

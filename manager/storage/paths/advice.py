@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from shlex import quote
+from typing import NamedTuple
 
 from core.model import HostPath, Node, NodeState, Objection, PathKind, PathState, Service, Task
 from core.settings.paths import SHARED, may_be_created
@@ -10,11 +11,20 @@ from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKin
 from manager.queries.nodes import hostname_of, is_usable
 from manager.queries.paths import Use, admits, admits_all, checks_paths, is_checked, state_on, users_of, uses_of
 from manager.queries.tasks import example_task
-from manager.scheduler.requirements import PathAccess
 from manager.state.store import View
 
 _LONGEST_LIST = 120
 """In bytes."""
+
+
+class PathAccess(NamedTuple):
+    """The nodes on which a task may use the sources of its bind mounts."""
+
+    node_ids: frozenset[str]
+    reason: str = ""
+    """Why the task waits; empty if one of the nodes takes tasks."""
+    is_pending: bool = False
+    """Whether the wait is a normal step of a start."""
 
 
 def access_of(view: View, task: Task) -> PathAccess | None:

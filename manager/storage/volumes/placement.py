@@ -9,7 +9,7 @@ from manager.queries.bindings import Binding, bindings_of, claimants, must_be_re
 from manager.queries.mounts import has_named_volumes
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_dead, is_live
-from manager.scheduler.bound import Route
+from manager.scheduler.bound import Destination
 from manager.state.store import Transaction, View
 from manager.storage.volumes import advice, homes
 
@@ -18,25 +18,23 @@ WAITS = "waits for its data: "
 
 
 class VolumePlacement:
-    """Implements `manager.scheduler.bound.Homes`."""
-
     def __init__(self, ids: IdSource) -> None:
         self._ids = ids
 
     def concerns(self, view: View, task: Task) -> bool:
         return has_named_volumes(task.spec) and bool(_bindings(view, task))
 
-    def route(self, tx: Transaction, task: Task, now: int) -> Route:
+    def destination(self, tx: Transaction, task: Task, now: int) -> Destination:
         service = tx.service(task.service_id)
         assert service is not None, "tasks without a service have no bindings"
         for binding in _bindings(tx, task):
             reason = store_found(tx, service, task.slot, binding, self._ids, now)
             if reason:
-                return Route(reason=WAITS + reason)
+                return Destination(reason=WAITS + reason)
         bindings = _bindings(tx, task)
         for volume in (binding.volume for binding in bindings if binding.volume is not None):
             if reason := _why_locked(tx, volume):
-                return Route(reason=WAITS + reason)
+                return Destination(reason=WAITS + reason)
         settled = [(item.volume, item.policy) for item in bindings if item.volume and _is_settled(tx, item.volume)]
         pinned = [volume for volume, policy in settled if policy.waits]
         # The policy `prefer` must not abandon data that a user has just brought to another node than the task's others.
@@ -51,9 +49,9 @@ class VolumePlacement:
             if obstacle == advice.NOT_CONNECTED:
                 return _to_home(tx, [volume])
             if obstacle in ("", advice.LOST):
-                return Route(volume.node_id, may_leave=True)
+                return Destination(volume.node_id, may_leave=True)
         usable_others = (volume for volume in _of_same_group(tx, bindings) if not advice.obstacle_of(tx, volume))
-        return next((Route(volume.node_id, may_leave=True) for volume in usable_others), Route())
+        return next((Destination(volume.node_id, may_leave=True) for volume in usable_others), Destination())
 
     def explain(self, view: View, task: Task, node: Node, objection: str) -> str:
         bindings = _bindings(view, task)
@@ -156,15 +154,15 @@ def _why_locked(view: View, volume: Volume) -> str:
     return ""
 
 
-def _to_home(view: View, volumes: list[Volume]) -> Route:
+def _to_home(view: View, volumes: list[Volume]) -> Destination:
     first = volumes[0]
     for volume in volumes:
         if obstacle := advice.obstacle_of(view, volume):
-            return Route(reason=WAITS + advice.on_obstacle(view, volume, obstacle))
+            return Destination(reason=WAITS + advice.on_obstacle(view, volume, obstacle))
     for volume in volumes:
         if volume.node_id != first.node_id:
-            return Route(
+            return Destination(
                 reason=f"{WAITS}volume {first.spec.name} is on {first.hostname}, but volume {volume.spec.name} is on "
                 f"{volume.hostname}. Run `pyswarm volume move {volume.spec.name} --to {first.hostname}`"
             )
-    return Route(first.node_id)
+    return Destination(first.node_id)

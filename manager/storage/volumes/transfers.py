@@ -19,7 +19,7 @@ from core.model import (
 )
 from core.model.volumes import INCOMING
 from core.settings.volumes import HOMES, RSYNC
-from manager.queries.bindings import claimants, group_of, leaves_with_drain, tasks_using, users_of
+from manager.queries.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import has_feature, hostname_of, is_usable, must_leave, name_of_node
 from manager.queries.tasks import example_task, is_dead, is_live
@@ -101,17 +101,17 @@ def stops_tasks(volume: Volume) -> bool:
 
 
 def start_move(tx: Transaction, volume: Volume, to: Node | None, move_id: str, now: int, attempt: int = 0) -> None:
-    """Move the volume's group to the node `to`, or to a suitable node. Raises FailedPrecondition."""
-    group = group_of(tx, volume)
-    for each in group:
+    """Move the volume and those that must stay with it to `to`, or to a suitable node. Raises FailedPrecondition."""
+    volumes = moving_together(tx, volume)
+    for each in volumes:
         if reason := _why_immovable(tx, each):
             raise FailedPrecondition(reason)
     if to is not None and to.id == volume.node_id:
         raise FailedPrecondition(f"volume {volume.spec.name} is on {volume.hostname} already")
     failed_on = volume.transfer.to_node if volume.transfer is not None and volume.transfer.error else ""
-    target = choose_node(tx, group, RSYNC, to, exclude=volume.node_id, avoid=failed_on)
+    target = choose_node(tx, volumes, RSYNC, to, exclude=volume.node_id, avoid=failed_on)
     transfer = VolumeTransfer(move_id, target.id, started_at=now, step_at=now, attempt=attempt)
-    for each in group:
+    for each in volumes:
         tx.update(replace(each, transfer=transfer))
 
 
@@ -149,7 +149,7 @@ def missing_feature(node: Node, feature: str) -> str:
 
 def choose_node(
     view: View,
-    group: Sequence[Volume],
+    volumes: Sequence[Volume],
     feature: str,
     wanted: Node | None,
     exclude: str = "",
@@ -164,26 +164,26 @@ def choose_node(
     nodes.sort(key=lambda node: (node.id != prefer, node.id == avoid, *_load(view, node)))
     reasons = []
     for node in nodes:
-        reason = why_unsuitable(view, group, node, feature)
+        reason = why_unsuitable(view, volumes, node, feature)
         if not reason:
             return node
         reasons.append(f"{hostname_of(node)}: {reason}")
     listed = "; ".join(reasons[:3]) or "the cluster has no other node"
     start = "this node cannot" if wanted is not None else "no node can"
-    raise FailedPrecondition(f"{start} take volume {group[0].spec.name} ({listed})")
+    raise FailedPrecondition(f"{start} take volume {volumes[0].spec.name} ({listed})")
 
 
 def _load(view: View, node: Node) -> tuple[int, str]:
     return sum(map(is_live, view.tasks_of_node(node.id))), hostname_of(node)
 
 
-def why_unsuitable(view: View, group: Sequence[Volume], node: Node, feature: str) -> str:
+def why_unsuitable(view: View, volumes: Sequence[Volume], node: Node, feature: str) -> str:
     if not is_usable(node):
         is_ready = node.status.state is NodeState.READY
         return f"its availability is {node.spec.availability.name.lower()}" if is_ready else "it is not ready"
     if lacks := missing_feature(node, feature):
         return lacks
-    for volume in group:
+    for volume in volumes:
         if reason := next(other_users(view, volume, node), ""):
             return reason
         for service in users_of(view, volume.spec.name) if node.id != volume.node_id else ():
@@ -223,21 +223,21 @@ def members_of(view: View, transfer: VolumeTransfer) -> list[Volume]:
 
 def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
     """Take the next step of an active transfer, if the present step has ended for all its volumes."""
-    group = members_of(tx, transfer)
-    if error := next(filter(None, (_failure(tx, volume, transfer) for volume in group)), ""):
+    volumes = members_of(tx, transfer)
+    if error := next(filter(None, (_failure(tx, volume, transfer) for volume in volumes)), ""):
         fail(tx, transfer, error, now)
         return
     if transfer.step is TransferStep.STOPPING:
-        if not all(_has_stopped(tx, volume, transfer) for volume in group):
+        if not all(_has_stopped(tx, volume, transfer) for volume in volumes):
             return
-    elif not all(progress_of(tx, volume).is_done for volume in group):
+    elif not all(progress_of(tx, volume).is_done for volume in volumes):
         return
     elif not transfer.is_move:
-        transfer = replace(transfer, data_at=progress_of(tx, group[0]).data_at)
+        transfer = replace(transfer, data_at=progress_of(tx, volumes[0]).data_at)
     step = TransferStep(transfer.step + 1)
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE
-    for volume in group:
+    for volume in volumes:
         arrived = _arrived(tx, volume, transfer) if step is TransferStep.DONE else volume
         tx.update(replace(arrived, transfer=replace(transfer, step=step, step_at=now)))
 

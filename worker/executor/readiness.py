@@ -1,4 +1,10 @@
-"""Checks whether a task accepts clients: reads its sockets, and sends a request for its routes."""
+"""Checks whether a task accepts clients: reads its sockets, and sends a request for its routes.
+
+The label `pyswarm.ready` (`core/settings/ready.py`) makes `ContainerController.start` wait for this check, so the task
+stays `starting`, and nothing else needs to know the check. The agent reports each result in `TaskStatus.readiness`.
+What it must know of the service's other tasks is in `Task.peers`, which the allocator writes. The client's defaults
+(`pyswarm/client/deployment/safe_defaults.py`) are outside the task's spec, so they replace no task.
+"""
 
 import asyncio
 import re

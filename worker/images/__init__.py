@@ -1,4 +1,11 @@
-"""A node's part in keeping the cluster's images: it follows the leader's orders, and reports its copies."""
+"""A node's part in keeping the cluster's images: it follows the leader's orders, and reports its copies.
+
+The engine pulls from the daemon's endpoint on loopback (`endpoint.py`), so the engine decides which layers are missing.
+The endpoint fetches each blob when the engine asks for it. Threads do the TLS, the hashes and the writes. The daemon
+then tags the image, so its name in the engine depends neither on the port nor on the engine's image store. For the
+cache of registries' images, the leader pulls and saves the image (`manager/images/downloads.py`, `downloads.py`). The
+orders tell nodes to wait for it, and then name its copy.
+"""
 
 from collections.abc import Callable
 from typing import Protocol

@@ -1,4 +1,15 @@
 """Releases: deployments that the leader carries out.
 
 A release decides only when each service gets its spec, and when to revert. The orchestrators do the rest.
+
+A `Release` is one deployment or rollback of a stack: all its specs, the earlier specs of the services that it changes,
+and their order. The specs are compressed, and are not repeated when its state changes. `submission.py` tries every step
+on a copy of the store. Then it stores the networks, secrets, configs and the release, in one entry unless the files are
+large. The controller runs before the orchestrators.
+
+Progress is not stored. `Service.release` says which release has set a service's spec, and the rest follows from the
+tasks, so a new leader continues. A user's update clears this mark and supersedes the release in the same transaction,
+unless it only scales (`manager/control/superseding.py`). A one-shot service that is no job gets a forced update for
+each run, so that no earlier task counts as its result. `Service.halted` ends its retries. The clean-ups of images and
+of old secret versions keep what `pins` names.
 """

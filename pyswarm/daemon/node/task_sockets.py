@@ -2,6 +2,9 @@
 
 A bind mount refers to one socket, not to a path. Once no process has this socket open, the mount never works again. So
 a process of its own (`socket_holder`) keeps each socket open, and connections wait while no daemon runs.
+
+That process is not the relay, so the socket depends neither on the relay's replacement nor on a node's unlocked keys.
+The sockets in /run/pyswarm end with the daemon, so that commands fail at once while it is stopped.
 """
 
 import asyncio

@@ -17,15 +17,15 @@ from core.settings.volumes import HOMES
 from core.transport.batching import unbatch
 from manager.dispatcher import DispatcherServicer
 from proto import dispatcher_pb2 as pb
-from tests.support.memory.direct import DirectStream, Message
 from tests.support.fakes.fake_executor import FakeExecutor
-from tests.support.memory.large_cluster import LoopClock
-from tests.support.memory.leading import WEB, Leader
 from tests.support.fakes.no_published_ports import NoPublishedPorts
 from tests.support.fakes.recording_proxy import RecordingProxy
+from tests.support.fakes.warp import WarpLoop
+from tests.support.memory.direct import DirectStream, Message
+from tests.support.memory.large_cluster import LoopClock
+from tests.support.memory.leading import WEB, Leader
 from tests.support.memory.router_world import INGRESS, SHOP, put_all, routed_service, router_task, server_task
 from tests.support.memory.stored_images import image_spec, push_to
-from tests.support.fakes.warp import WarpLoop
 from worker.agent import Agent
 from worker.database import MemoryDatabase
 

@@ -50,7 +50,7 @@ PURE_MODULES = {
     "pyswarm/client/compose": "builds canary document dotenv fixed_addresses interpolation merge mounts names"
     " networks normal output readings section services shell_words start_order templates"
     " unsupported yaml_events",
-    "pyswarm/client/deployment": "existing_networks options port_order reporter service_waiting",
+    "pyswarm/client/deployment": "existing_networks options port_order reporter",
     "pyswarm/client/hosts": "facts",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/migration": "copies handover leftovers mounts nodes notes pins places remnants specs startup"

@@ -77,7 +77,7 @@ PURE_MODULES = {
     "worker/executor": "labels machine payload pull_policy sharing",
     "worker/executor/docker": "config describe health logs run_options sidecars",
     "worker/executor/native": "health",
-    "worker/executor/native/confinement": "config facts limits mounts process seccomp security users",
+    "worker/executor/native/confinement": "config facts limits mounts process seccomp security system_calls users",
     "worker/executor/native/images": "cleaning names",
     "worker/executor/native/logs": "settings",
     "worker/executor/native/network": "names plan rules",

@@ -3,7 +3,6 @@
 The first test compares the OCI configurations field by field. The second one compares what the tasks see.
 """
 
-import errno
 import json
 import os
 from collections.abc import Iterator
@@ -29,7 +28,7 @@ from core.model import (
     Ulimit,
 )
 from tests.e2e.native.bare_runtime import HOSTNAME, RUNTIMES, busybox_with, make_bundle, run_bundle
-from tests.support.data.oci_configs import task_with
+from tests.support.data.oci_configs import seccomp_rules, task_with
 from tests.support.lab.newer_engine import debian_13_engine
 from tests.support.servers.engine import OTHER_ENGINE, PrivateEngine
 from worker.executor.docker.config import container_config
@@ -235,7 +234,7 @@ def meaning(config: dict[str, Any]) -> dict[str, Any]:
     if (seccomp := linux.get("seccomp", {})).get("defaultAction") == "SCMP_ACT_ERRNO":
         # Our filter names the calls that fail with EPERM, so that newer ones fail with ENOSYS, as they do with runc.
         del seccomp["defaultErrnoRet"]
-        seccomp["syscalls"] = [rule for rule in seccomp["syscalls"] if rule.get("errnoRet") != errno.EPERM]
+        seccomp["syscalls"] = seccomp_rules(seccomp)
     linux["devices"].pop("/dev/ptmx", None)  # the runtime replaces it by a link
     linux["resources"]["devices"] = effective_rules(linux["resources"]["devices"])
     config["mounts"] = {mount.pop("destination"): mount for mount in config["mounts"]}

@@ -1,11 +1,12 @@
 """Builds OCI configurations for a made-up host."""
 
+import errno
+import json
 from pathlib import Path
 from typing import Any
 
 from core.model import ContainerSpec, RunOptions, Task, TaskSpec
 from core.settings.run_options import host_devices
-from worker.executor.native.confinement.build import default_seccomp
 from worker.executor.native.confinement.config import oci_config
 from worker.executor.native.confinement.facts import DeviceNode, Found, Host, Place, Source
 from worker.executor.native.confinement.limits import FEATURES
@@ -39,4 +40,17 @@ def config_of(task: Task, host: Host = HOST, place: Place = PLACE) -> dict[str, 
         sources=_SOURCES,
         init="/usr/bin/tini-static",
     )
-    return oci_config(task, {"Cmd": ["sh"]}, host, place, found, default_seccomp())
+    return oci_config(task, {"Cmd": ["sh"]}, host, place, found)
+
+
+def seccomp_rules(seccomp: dict[str, Any]) -> set[tuple[str, str, int | None, str]]:
+    """Return each system call's name, action, error and conditions, however the filter groups and orders them.
+
+    Rules with the error EPERM are left out, because that is the default of Docker's filter.
+    """
+    return {
+        (name, rule["action"], rule.get("errnoRet"), json.dumps(rule.get("args"), sort_keys=True))
+        for rule in seccomp["syscalls"]
+        for name in rule["names"]
+        if rule.get("errnoRet") != errno.EPERM
+    }

@@ -1,4 +1,7 @@
-"""Loads the AppArmor profile of tasks into the kernel. All functions block."""
+"""States the AppArmor profile of tasks, and loads it into the kernel, which blocks.
+
+The profile allows and denies the same as Docker's profile docker-default.
+"""
 
 import threading
 from pathlib import Path
@@ -10,11 +13,54 @@ from worker.task_errors import TaskError
 PARSER = "apparmor_parser"
 _ENABLED = Path("/sys/module/apparmor/parameters/enabled")
 _PROFILES = Path("/sys/kernel/security/apparmor/profiles")
-_SOURCE = Path(__file__).with_name("profiles") / "apparmor"
 _TIMEOUT = 120
 _lock = threading.Lock()
 _is_current = threading.Event()
 """Set when this process has loaded its profile. Until then, the kernel may have that of an earlier version."""
+
+_SIGNAL_SENDERS = (UNCONFINED, "runc", "crun")
+"""The profiles outside of tasks that may send signals to them: the host's processes and the runtimes."""
+_HIDDEN = (
+    "@{PROC}/kcore",
+    "@{PROC}/sysrq-trigger",
+    "/sys/devices/virtual/powercap/**",
+    "/sys/firmware/**",
+    "/sys/kernel/security/**",
+)
+# A rule that denies overrides all rules that allow. So the next patterns match all but the paths that stay writable.
+_FOLDERS_BESIDES_PIDS_AND_SYS = ("[^1-9]", "[^1-9][^0-9]", "[^1-9s][^0-9y][^0-9s]", "[^1-9][^0-9][^0-9][^0-9/]*")
+_SETTINGS_BESIDES_SHM = ("[^k]**", "kernel/?", "kernel/??", "kernel/[^s][^h][^m]**")
+_READ_ONLY_IN_PROC = (
+    "*",
+    *(f"{folder}/**" for folder in _FOLDERS_BESIDES_PIDS_AND_SYS),
+    *(f"sys/{setting}" for setting in _SETTINGS_BESIDES_SHM),
+)
+_CGROUPS = "fs/cgr"
+"""The start of the only paths in the folders of /sys that stay writable."""
+
+
+def profile_text() -> str:
+    """Return the profile in the language of the parser."""
+    read_only_in_sys = (f"{_CGROUPS[:end]}[^{letter}]*/**" for end, letter in enumerate(_CGROUPS) if letter != "/")
+    rules = (
+        # Capabilities, namespaces and seccomp limit these.
+        *("capability", "file", "network", "umount"),
+        *(f"signal (receive) peer={sender}" for sender in _SIGNAL_SENDERS),
+        f"signal (send, receive) peer={APPARMOR_PROFILE}",
+        f"ptrace (read, readby, trace, tracedby) peer={APPARMOR_PROFILE}",
+        "deny mount",
+        *(f"deny {path} rwklx" for path in _HIDDEN),
+        *(f"deny @{{PROC}}/{path} w" for path in _READ_ONLY_IN_PROC),
+        *(f"deny /sys/{path} wklx" for path in read_only_in_sys),
+    )
+    lines = (
+        "#include <tunables/global>",
+        f"profile {APPARMOR_PROFILE} flags=(attach_disconnected, mediate_deleted) {{",
+        "#include <abstractions/base>",
+        *(f"{rule}," for rule in rules),
+        "}\n",
+    )
+    return "\n".join(lines)
 
 
 def is_on() -> bool:
@@ -42,7 +88,7 @@ def _mode(profile: str) -> str:
 def _load() -> None:
     command = [PARSER, "--replace", "--skip-cache", "--quiet"]
     try:
-        done = run_program(command, _SOURCE.read_text(), _TIMEOUT)
+        done = run_program(command, profile_text(), _TIMEOUT)
     except FileNotFoundError:
         reason = f"{PARSER} is missing; install the package apparmor"
     else:

@@ -1,6 +1,5 @@
 """Reads the facts for a container's configuration, and builds it. All functions block, and raise TaskError."""
 
-import functools
 import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -38,7 +37,7 @@ def build_config(task: Task, image: Mapping[str, Any], place: Place) -> dict[str
             sources={mount.source: _source(mount) for mount in spec.mounts if mount.type == MountType.BIND},
             init=_init_program() if has_init(spec) else "",
         )
-        config = oci_config(task, image, host, place, found, default_seccomp())
+        config = oci_config(task, image, host, place, found)
         prepare_targets(place.rootfs, config["mounts"], config["process"]["cwd"])
         if profile := config["process"].get("apparmorProfile"):
             apparmor.provide(profile)
@@ -85,8 +84,3 @@ def _init_program() -> str:
     if path := shutil.which(INIT_PROGRAM):
         return path
     raise TaskError(f"the option init needs the program {INIT_PROGRAM}: install the package tini on this node")
-
-
-@functools.cache
-def default_seccomp() -> str:
-    return (Path(__file__).with_name("profiles") / "seccomp.json").read_text()

@@ -51,9 +51,7 @@ def check_native(task: Task) -> None:
         )
 
 
-def oci_config(
-    task: Task, image: Mapping[str, Any], host: Host, place: Place, found: Found, default_seccomp: str
-) -> dict[str, Any]:
+def oci_config(task: Task, image: Mapping[str, Any], host: Host, place: Place, found: Found) -> dict[str, Any]:
     """Return the content of config.json. `image` is the part `config` of the image's configuration.
 
     Raises TaskError if the host cannot apply a setting.
@@ -75,7 +73,7 @@ def oci_config(
     if security.protects_system_paths:
         linux |= {"maskedPaths": [*_MASKED_PATHS, *host.more_masked_paths], "readonlyPaths": list(_READ_ONLY_PATHS)}
     if security.seccomp == BUILTIN:
-        linux["seccomp"] = default_filter(default_seccomp, security.capabilities, host)
+        linux["seccomp"] = default_filter(security.capabilities, host)
     elif security.seccomp != UNCONFINED:
         linux["seccomp"] = seccomp_filter(security.seccomp_profile, security.capabilities, host)
     if propagation := root_propagation(mounts):

@@ -1,6 +1,7 @@
-"""Converts a seccomp profile in Docker's format to the filter of an OCI configuration.
+"""Builds the seccomp filter of an OCI configuration: the default one, or that for a profile in Docker's format.
 
-Docker's format adds conditions on capabilities, the architecture and the kernel to each rule.
+Docker's format adds conditions on capabilities, the architecture and the kernel to each rule. Callers share the
+filters, so do not change them.
 """
 
 import errno
@@ -11,6 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from core.docker.oci import architecture_name
+from worker.executor.native.confinement import system_calls
 from worker.executor.native.confinement.facts import Host
 from worker.task_errors import TaskError
 
@@ -24,50 +26,74 @@ _SETTINGS = {
     "listenerPath": str,
     "listenerMetadata": str,
 }
-_NEVER_ALLOWED = (
-    "_sysctl add_key create_module get_kernel_syms io_uring_enter io_uring_register io_uring_setup kexec_file_load "
-    "kexec_load keyctl migrate_pages move_pages nfsservctl pivot_root query_module request_key swapoff swapon sysfs "
-    "uselib userfaultfd ustat vm86 vm86old"
-)
-"""System calls that are older than the default profile, and that it does not name."""
+_ALLOWED = {"action": "SCMP_ACT_ALLOW"}
 _DENIED = {"action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM}
 
 
 @functools.lru_cache(maxsize=16)
-def default_filter(profile: str, capabilities: frozenset[str], host: Host) -> dict[str, Any]:
-    """Return the filter for the default profile, in which calls that are newer than the profile fail with ENOSYS.
+def default_filter(capabilities: frozenset[str], host: Host) -> dict[str, Any]:
+    """Return the filter for the tables in `system_calls`. Calls that are newer than the tables fail with ENOSYS.
 
-    Only then do programs fall back to older calls. runc arranges this by itself, but crun does not. The same calls are
-    allowed as by `seccomp_filter`.
+    Only then do programs fall back to older calls. runc arranges this by itself, but crun does not.
     """
-    result = seccomp_filter(profile, capabilities, host)
-    rules = result["syscalls"]
-    known = {*_NEVER_ALLOWED.split(), *(name for rule in json.loads(profile)["syscalls"] for name in rule["names"])}
-    denied = known - {name for rule in rules for name in rule["names"]}
-    opposites = [
-        {"names": rule["names"], **_DENIED, "args": [opposite]}
-        for rule in rules
-        for argument in rule.get("args", ())
-        for opposite in _opposites(argument)
+    architecture = _architecture(host)
+    allowed = _names(
+        *system_calls.ALWAYS.values(),
+        *(names for capability, names in system_calls.BY_CAPABILITY.items() if capability in capabilities),
+        system_calls.BY_ARCHITECTURE.get(architecture, ""),
+        system_calls.TRACING if host.kernel >= system_calls.SAFE_TRACING_KERNEL else "",
+    )
+    conditional = [*_argument_rules(), *(() if "clone" in allowed else _clone_rules(architecture))]
+    known = _names(system_calls.NEVER, *system_calls.BY_CAPABILITY.values(), *system_calls.BY_ARCHITECTURE.values())
+    denied = known.difference(allowed, *(rule["names"] for rule in conditional))
+    abis = [f"SCMP_ARCH_{name}" for name in system_calls.ABIS.get(architecture, "").split()]
+    return {
+        "defaultAction": "SCMP_ACT_ERRNO",
+        "defaultErrnoRet": errno.ENOSYS,
+        **({"architectures": abis} if abis else {}),
+        "syscalls": [{"names": sorted(allowed), **_ALLOWED}, {"names": sorted(denied), **_DENIED}, *conditional],
+    }
+
+
+def _names(*texts: str) -> set[str]:
+    return {name for text in texts for name in text.split()}
+
+
+def _argument_rules() -> list[dict[str, Any]]:
+    return [
+        _rule_if("socket", _ALLOWED, 0, "NE", system_calls.DENIED_SOCKET_FAMILY),
+        _rule_if("socket", _DENIED, 0, "EQ", system_calls.DENIED_SOCKET_FAMILY),
+        *(_rule_if("personality", _ALLOWED, 0, "EQ", value) for value in system_calls.PERSONALITIES),
     ]
-    added = [{"names": sorted(denied), **_DENIED}, *opposites]
-    return result | {"defaultErrnoRet": errno.ENOSYS, "syscalls": [*rules, *added]}
 
 
-def _opposites(argument: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return conditions of which one is true if `argument` is false; none for the allowed values of personality(2)."""
-    if argument["op"] == "SCMP_CMP_MASKED_EQ":  # flags that must not be set
-        flags = (1 << bit for bit in range(64) if argument["value"] >> bit & 1)
-        return [argument | {"value": flag, "valueTwo": flag} for flag in flags]
-    return [argument | {"op": "SCMP_CMP_EQ"}] if argument["op"] == "SCMP_CMP_NE" else []
+def _clone_rules(architecture: str) -> list[dict[str, Any]]:
+    """Return the rules that allow new processes and threads, but no new namespaces."""
+    index = 1 if architecture in ("s390", "s390x") else 0  # there, the stack is the first argument
+    flags = system_calls.NAMESPACE_FLAGS.values()
+    return [
+        _rule_if("clone", _ALLOWED, index, "MASKED_EQ", sum(flags)),
+        *(_rule_if("clone", _DENIED, index, "MASKED_EQ", flag, flag) for flag in flags),
+        # A filter cannot read the flags of clone3, which are in memory. After ENOSYS, programs use clone.
+        {"names": ["clone3"], **_DENIED, "errnoRet": errno.ENOSYS},
+    ]
+
+
+def _rule_if(
+    name: str, action: Mapping[str, Any], index: int, operator: str, value: int, masked: int = 0
+) -> dict[str, Any]:
+    """Return a rule with a condition on one argument. For MASKED_EQ, `value` is the mask and `masked` the result."""
+    condition = {"index": index, "value": value, "valueTwo": masked, "op": f"SCMP_CMP_{operator}"}
+    return {"names": [name], **action, "args": [condition]}
+
+
+def _architecture(host: Host) -> str:
+    return "x86" if re.fullmatch("i.86", host.machine) else architecture_name(host.machine)
 
 
 @functools.lru_cache(maxsize=16)
 def seccomp_filter(profile: str, capabilities: frozenset[str], host: Host) -> dict[str, Any]:
-    """Return the filter for a profile in JSON. Callers share the result, so do not change it.
-
-    Raises TaskError if the profile is invalid.
-    """
+    """Return the filter for a profile in JSON. Raises TaskError if the profile is invalid."""
     try:
         return _filter(json.loads(profile), capabilities, host)
     except (ValueError, RecursionError) as error:
@@ -78,7 +104,7 @@ def _filter(profile: object, capabilities: frozenset[str], host: Host) -> dict[s
     settings = _object(profile, "the profile")
     if not _field(settings, "defaultAction", str):
         raise ValueError("it needs a defaultAction, such as SCMP_ACT_ERRNO")
-    architecture = "x86" if re.fullmatch("i.86", host.machine) else architecture_name(host.machine)
+    architecture = _architecture(host)
     result = {
         key: _field(settings, key, kind) for key, kind in _SETTINGS.items() if settings.get(key.lower()) is not None
     }

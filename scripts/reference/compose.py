@@ -1,18 +1,13 @@
-"""The page of compose keys, from the schema, the client's tables of unsupported keys, and compose_keys.toml."""
+"""The page of compose keys, from the client's table of keys and its tables of unsupported keys."""
 
-import json
-import tomllib
 from collections.abc import Iterator
-from importlib.resources import files
-from pathlib import Path
-from typing import Any
 
 from core.settings import routes
+from pyswarm.client.compose import keys
 from pyswarm.client.compose.unsupported import IGNORED_PATHS, REFUSED
 from pyswarm.client.inputs.families import FAMILIES
 from scripts.reference.markdown import code, table
 
-_SCHEMA = json.loads((files("pyswarm.client.compose") / "compose-spec.json").read_text("utf-8"))
 _INTRO = """# Compose file reference
 
 What `pyswarm stack deploy` does with each key of the [Compose
@@ -51,22 +46,6 @@ _REFUSED_VALUES = (
 _SECTIONS = ("services", "networks", "volumes", "secrets", "configs")
 
 
-def schema_keys(node: Any = _SCHEMA, path: str = "") -> Iterator[str]:
-    """Yield the path of each key that the schema allows, such as `services.*.ports.target`. Paths may repeat."""
-    if "$ref" in node:
-        yield from schema_keys(_SCHEMA["$defs"][node["$ref"].rpartition("/")[2]], path)
-    for part in (*node.get("oneOf", ()), *node.get("anyOf", ()), *node.get("allOf", ()), node.get("items")):
-        if part:
-            yield from schema_keys(part, path)
-    for key, child in node.get("properties", {}).items():
-        yield path + key
-        yield from schema_keys(child, f"{path}{key}.")
-    named = [child for pattern, child in node.get("patternProperties", {}).items() if pattern != "^x-"]
-    for child in (*named, node.get("additionalProperties")):
-        if isinstance(child, dict):
-            yield from schema_keys(child, f"{path}*.")
-
-
 def treatments() -> dict[str, tuple[str, str]]:
     """Return the treatment and its description for each path. What is ignored or refused includes its nested keys."""
     found = {path: ("ignored", reason) for path, reason in IGNORED_PATHS.items()}
@@ -80,9 +59,8 @@ def treatments() -> dict[str, tuple[str, str]]:
         for key, row in family.settings.items():
             as_list = ", as a list. A later file replaces the whole list" if row.is_list else ""
             found[f"services.*.{family.key}.{key}"] = ("used", f"`--{row.flag}`{as_list}")
-    for prefix, keys in tomllib.loads(Path(__file__).with_name("compose_keys.toml").read_text()).items():
-        for key, text in keys.items():
-            path = f"{prefix}.{key}".lstrip(".")
+    for path, (_, text) in keys.rows().items():
+        if text:
             assert path not in found, f"{path} is described twice"
             treatment, _, rest = text.partition(": ")
             found[path] = (treatment, rest) if treatment in ("ignored", "refused", "no effect") else ("used", text)
@@ -92,9 +70,9 @@ def treatments() -> dict[str, tuple[str, str]]:
 def blocks() -> Iterator[str]:
     found = treatments()
     nested: dict[str, list[str]] = {path: [] for path in sorted(found)}
-    for path in sorted(set(schema_keys()) - found.keys()):
+    for path in sorted(keys.rows().keys() - found.keys()):
         parents = [item for item in found if path.startswith(f"{item}.") and found[item][0] != "used"]
-        assert parents, f"describe {path} in scripts/reference/compose_keys.toml"
+        assert parents, f"describe {path} in pyswarm/client/compose/keys.toml"
         nested[parents[0]].append(path.removeprefix(f"{parents[0]}."))
     rows: dict[str, list[tuple[str, str, str]]] = {section: [] for section in ("", *_SECTIONS)}
     for path, children in nested.items():

@@ -11,6 +11,7 @@ REQUIRED = {
     "pyswarm/__main__.py",
     "proto/model_pb2.py",
     "ingress/relay/__main__.py",
+    "pyswarm/client/compose/keys.toml",
     "pyswarm/daemon/pyswarm.service",
     *(f"pyswarm/dashboard/static/{file.name}" for file in STATIC.iterdir()),
 }

@@ -6,6 +6,7 @@ import pytest
 
 from core.settings import proxy_protocol, ready, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
+from pyswarm.client.compose.keys import rows
 from pyswarm.client.inputs.families import FAMILIES
 from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
@@ -22,14 +23,15 @@ def test_generated_page_is_current(name: str) -> None:
 
 
 def test_every_key_of_the_schema_has_a_treatment() -> None:
-    keys, found = set(compose.schema_keys()), compose.treatments()
+    keys, found = set(rows()), compose.treatments()
     assert {"services.*.volumes.bind.selinux", "networks.*.ipam.options", "services.*.ulimits.*.hard"} <= keys
     whole = tuple(f"{path}." for path, (treatment, _) in found.items() if treatment != "used")
     assert [key for key in keys if key not in found and not key.startswith(whole)] == []
     own = {key for key in found if key.startswith("services.*.x-")}
+    assert {"services.*.x-routes", *(f"services.*.{family.key}" for family in FAMILIES)} <= keys
     assert {f"services.*.x-routes.{key}" for key in routes.SETTINGS} <= own
     assert {f"services.*.{family.key}.{key}" for family in FAMILIES for key in family.settings} <= own
-    assert found.keys() - keys - own == {"services.*.cgroupns_mode"}, "only Docker's command has this key"
+    assert found.keys() - keys - own == set()
 
 
 def test_flags_on_the_compose_page_exist() -> None:

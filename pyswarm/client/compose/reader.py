@@ -198,7 +198,7 @@ class Reader:
 
 
 def _check(content: Table) -> None:
-    from pyswarm.client.compose import schema  # This import is slow, and `stack ls` and `stack rm` do not need it.
+    from pyswarm.client.compose import schema  # `stack ls` and `stack rm` start faster without it.
 
     schema.check(content)
 

@@ -1,105 +1,120 @@
-"""Checks a compose file against the schema of the Compose Specification."""
+"""Checks a compose file against the keys and types in keys.toml."""
 
-import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from difflib import get_close_matches
-from functools import cache
-from importlib.resources import files
-from typing import Any
-
-from jsonschema import Draft202012Validator
-from jsonschema.exceptions import ValidationError, best_match
-from jsonschema.validators import extend
+from typing import Any, NamedTuple
 
 from pyswarm.client.compose.document import Items, Place, StackError, Table
-from pyswarm.client.compose.routes import KEY as ROUTES_KEY
-from pyswarm.client.inputs.families import FAMILIES
+from pyswarm.client.compose.keys import Type, file_type
 
-_OWN_KEYS = (ROUTES_KEY, *(family.key for family in FAMILIES))
 _KINDS = {
-    "object": "a mapping",
-    "array": "a list",
-    "string": "text",
+    "mapping": "a mapping",
+    "list": "a list",
+    "text": "text",
     "integer": "a whole number",
     "number": "a number",
     "boolean": "true or false",
-    "null": "empty",
+    "empty": "empty",
 }
+_CLASSES = {"text": str, "mapping": dict, "list": list, "boolean": bool, "empty": type(None)}
 _MAX_SHOWN = 60
 _MAX_KEYS = 20
 """The maximum number of valid keys that a message lists."""
 
+_Path = tuple[str | int, ...]
+
+
+class _Mistake(NamedTuple):
+    path: _Path
+    """The path of the wrong value. It decides which of several mistakes is reported."""
+    shown_path: _Path
+    """The path in the error. It may lead to a key inside the value."""
+    message: str
+
 
 def check(document: Table) -> None:
-    """Raise StackError for the most specific mistake in the file."""
-    error = best_match(_validator().iter_errors(document))
-    if error is not None:
-        path = list(error.absolute_path)
-        if unknown := _unknown_keys(error):
-            path.append(unknown[0])
-        raise StackError(_place(document, path), _joined(path), _explained(error, unknown))
+    """Raise StackError for the outermost mistake in the file."""
+    found = max(_mistakes(document, file_type(), ()), key=_rank, default=None)
+    if found:
+        raise StackError(_place(document, found.shown_path), _joined(found.shown_path), found.message)
 
 
-@cache
-def _validator() -> Any:
-    schema = json.loads((files("pyswarm.client.compose") / "compose-spec.json").read_text("utf-8"))
-    del schema["$schema"]  # With this key, the library would return to its own class of validator.
-    service = schema["$defs"]["service"]["properties"]
-    # Docker's command also accepts these keys and types.
-    service |= {"cgroupns_mode": {"type": "string"}, "container_name": {"type": "string"}}
-    schema["properties"]["version"] = {"type": ["string", "number"]}
-    # Compose checks the merged files, in which an earlier file may have the condition, and repeated items are gone.
-    for dependency in service["depends_on"]["oneOf"][1]["patternProperties"].values():
-        del dependency["required"]
-    return extend(Draft202012Validator, {"uniqueItems": lambda *_: None})(schema)  # type: ignore[no-untyped-call]
+def _rank(mistake: _Mistake) -> tuple[int, _Path]:
+    return -len(mistake.path), mistake.path
 
 
-def _unknown_keys(error: ValidationError) -> list[str]:
-    if error.validator != "additionalProperties":
-        return []
-    schema: Any = error.schema
-    known, patterns = schema.get("properties", {}), schema.get("patternProperties", {})
-    keys: Iterable[str] = error.instance  # type: ignore[assignment]
-    return [key for key in keys if key not in known and not any(re.search(pattern, key) for pattern in patterns)]
+def _mistakes(value: Any, expected: Type | None, path: _Path) -> Iterator[_Mistake]:
+    if expected is None or not expected.kinds:
+        return
+    if not _has_kind(value, expected):
+        yield _wrong_kind(value, expected, path)
+    elif expected.forms:
+        yield from _mistake_in_form(value, expected, path)
+    elif isinstance(value, dict):
+        yield from _mistakes_in_mapping(value, expected, path)
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _mistakes(item, expected.items, (*path, index))
+    elif problem := _scalar_problem(value, expected):
+        yield _Mistake(path, path, problem if len(problem) < 2 * _MAX_SHOWN else f"{_shown(value)} is not valid here")
+    if expected.words and value not in expected.words:
+        yield _Mistake(path, path, f"must be {' or '.join(expected.words)}, not {_shown(value)}")
 
 
-def _explained(error: ValidationError, unknown: Sequence[str]) -> str:
-    schema: Any = error.schema
-    if unknown:
-        return _explained_key(unknown[0], error.instance[unknown[0]], list(schema.get("properties", {})))  # type: ignore[index]
-    if error.validator == "type":
-        kinds = schema["type"] if isinstance(schema["type"], list) else [schema["type"]]
-        return f"must be {' or '.join(_KINDS[kind] for kind in kinds)}, not {_shown(error.instance)}"
-    if error.validator == "enum":
-        return f"must be {' or '.join(map(str, schema['enum']))}, not {_shown(error.instance)}"
-    if error.validator == "required":
-        missing = [key for key in schema["required"] if key not in error.instance]  # type: ignore[operator]
-        return f"the key {missing[0]} is missing"
-    if error.validator in ("anyOf", "oneOf"):
-        kinds = list(dict.fromkeys(kind for option in schema[error.validator] for kind in _kinds(option)))
-        return f"must be {' or '.join(_KINDS[kind] for kind in kinds)}, not {_shown(error.instance)}"
-    return error.message if len(error.message) < 2 * _MAX_SHOWN else f"{_shown(error.instance)} is not valid here"
+def _has_kind(value: Any, expected: Type) -> bool:
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return "number" in expected.kinds or ("integer" in expected.kinds and value % 1 == 0)
+    return any(isinstance(value, _CLASSES.get(kind, ())) for kind in expected.kinds)
 
 
-def _explained_key(key: str, value: Any, known: Sequence[str]) -> str:
+def _wrong_kind(value: Any, expected: Type, path: _Path) -> _Mistake:
+    return _Mistake(path, path, f"must be {' or '.join(_KINDS[kind] for kind in expected.kinds)}, not {_shown(value)}")
+
+
+def _mistake_in_form(value: Any, expected: Type, path: _Path) -> Iterator[_Mistake]:
+    """Yield the innermost mistake in a value that has several forms, or name the forms if two mistakes tie."""
+    form = next(form for form in expected.forms if _has_kind(value, form))
+    found = sorted(_mistakes(value, form, path), key=_rank)
+    if len(found) > 1 and found[0].path == found[1].path:
+        yield _wrong_kind(value, expected, path)
+    elif found:
+        yield found[0]._replace(path=path)
+
+
+def _mistakes_in_mapping(mapping: dict[str, Any], expected: Type, path: _Path) -> Iterator[_Mistake]:
+    unknown = []
+    for key, value in mapping.items():
+        if key in expected.keys:
+            yield from _mistakes(value, expected.keys[key], (*path, key))
+        elif expected.names and expected.names.search(key):
+            yield from _mistakes(value, expected.items, (*path, key))
+        elif not expected.is_open:
+            unknown.append(key)
+    missing = [key for key, child in expected.keys.items() if child.is_required and key not in mapping]
+    if unknown and not any(expected.keys[key].is_essential for key in missing):
+        yield _Mistake(path, (*path, unknown[0]), _explained_key(unknown[0], mapping[unknown[0]], expected.keys))
+    yield from (_Mistake(path, path, f"the key {key} is missing") for key in missing)
+
+
+def _scalar_problem(value: Any, expected: Type) -> str:
+    if expected.pattern and isinstance(value, str) and not re.search(expected.pattern, value):
+        return f"{value!r} does not match {expected.pattern!r}"
+    if isinstance(value, int | float) and value < expected.minimum:
+        return f"{value!r} is less than the minimum of {expected.minimum}"
+    if isinstance(value, int | float) and value > expected.maximum:
+        return f"{value!r} is greater than the maximum of {expected.maximum}"
+    return ""
+
+
+def _explained_key(key: str, value: Any, known: Collection[str]) -> str:
     if not known:
         return "the name may only have letters, digits, `.`, `_` and `-`"
-    is_service = "deploy" in known
-    if similar := get_close_matches(key, [*known, *_OWN_KEYS] if is_service else known, 1):
+    if similar := get_close_matches(key, known, 1):
         return f"unknown key; did you mean {similar[0]}?"
     if "services" in known and isinstance(value, dict) and value.keys() & {"image", "build"}:
         return "unknown key; a service belongs below `services:`"
     return f"unknown key; valid keys: {', '.join(known)}" if len(known) <= _MAX_KEYS else "unknown key"
-
-
-def _kinds(schema: Any) -> list[str]:
-    """Return the types that a part of the schema allows."""
-    if "$ref" in schema:
-        return _kinds(_validator().schema["$defs"][schema["$ref"].rpartition("/")[2]])
-    options = [kind for option in schema.get("oneOf", schema.get("anyOf", ())) for kind in _kinds(option)]
-    kinds = schema.get("type", options)
-    return [kinds] if isinstance(kinds, str) else kinds
 
 
 def _shown(value: Any) -> str:

@@ -54,6 +54,7 @@ def error_of(text: str) -> str:
         ("deploy: {resources: {limits: {cpu: 1}}}", "web.deploy.resources.limits.cpu: unknown key; did you mean cpus?"),
         ("deploy: {resources: {limits: {memory: 1 pound}}}", "limits.memory: invalid size '1 pound': write it like"),
         ("restart: sometimes", "web.restart: must be no, always, unless-stopped or on-failure, not 'sometimes'"),
+        ("pull_policy: not always", "web.pull_policy: invalid value 'not always'"),
         ("env_file: nosuch.env", "web.env_file: cannot read"),
         ("tty: perhaps", "web.tty: must be true or false, not 'perhaps'"),
         ("provider: {type: a}", "web.provider: not possible here: only containers run in a cluster"),

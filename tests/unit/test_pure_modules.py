@@ -47,7 +47,7 @@ PURE_MODULES = {
     "manager/workloads/autoscaler": "checks controller decision findings readings",
     "pyswarm/cli/volume": "progress",
     "pyswarm/client": "log_lines stopping workloads",
-    "pyswarm/client/compose": "builds canary document dotenv fixed_addresses interpolation merge mounts names"
+    "pyswarm/client/compose": "builds document dotenv families fixed_addresses interpolation merge mounts names"
     " networks normal output readings section services shell_words start_order templates"
     " unsupported yaml_events",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",

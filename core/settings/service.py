@@ -17,7 +17,7 @@ from core.settings.sidecars import Sidecar, valid_sidecar
 class ServiceSettings:
     """Wrong labels count as absent, because earlier versions stored any label."""
 
-    def __init__(self, labels: Mapping[str, str], has_replicas: bool = False) -> None:
+    def __init__(self, labels: Mapping[str, str], has_replicas: bool) -> None:
         self._labels, self._has_replicas = labels, has_replicas
         self._cron: Cron | None = None
 
@@ -49,15 +49,19 @@ class ServiceSettings:
         return valid_sidecar(self._labels)
 
 
+_NONE = ServiceSettings({}, has_replicas=False)
+"""Specs without settings share it, which saves time and memory."""
+
+
 def settings_of(spec: ServiceSpec | TaskSpec) -> ServiceSettings:
     """Return the settings of a service, or of a task's service. The spec keeps them for the next call."""
     try:
         settings: ServiceSettings = spec.parsed_labels
     except AttributeError:
-        if isinstance(spec, TaskSpec):
-            settings = ServiceSettings(spec.service_labels)
-        else:
-            settings = ServiceSettings(spec.labels, spec.mode.has_replicas)
+        labels = spec.service_labels if isinstance(spec, TaskSpec) else spec.labels
+        settings = _NONE
+        if any(label.startswith("pyswarm.") for label in labels):
+            settings = ServiceSettings(labels, isinstance(spec, ServiceSpec) and spec.mode.has_replicas)
         object.__setattr__(spec, "parsed_labels", settings)
     return settings
 

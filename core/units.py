@@ -14,7 +14,8 @@ _DURATION_UNITS = {
     "m": 60_000_000_000,
     "h": 3_600_000_000_000,
 }
-_DURATION_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
+_DURATION_PART = re.compile(r"(\d{1,999}(?:\.\d{0,999})?|\.\d{1,999})(ns|us|µs|μs|ms|s|m|h)")
+"""The lengths are limited, because int() refuses thousands of digits."""
 _MAX_DURATION = 2**63 - 1
 _SIZE = re.compile(r"(\d+(?:\.\d+)?) ?([kmgtp]?)(?:i?b)?", re.IGNORECASE)
 _SIZE_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40, "p": 2**50}

@@ -153,7 +153,7 @@ def quoted(text: str) -> str:
 
 def duration(advice: str, text: str, what: str = "duration", least: int = SECOND, most: int = 2**63) -> int:
     """Return the nanoseconds of a duration. Raise InvalidArgument with `advice` if it is wrong."""
-    with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
+    with suppress(InvalidArgument):
         if least <= (nanoseconds := parse_duration(text)) <= most:
             return nanoseconds
     raise invalid(what, text, advice)

@@ -55,3 +55,8 @@ def test_cron_job_gets_its_schedule_once_its_time_zone_is_installed(monkeypatch)
         patch.setattr(cron_times, "parse_zone", unknown)
         assert settings_of(spec).cron is None
     assert settings_of(spec).cron.timezone == "Europe/Berlin"
+
+
+def test_stored_duration_with_thousands_of_digits_is_ignored():
+    spec = ServiceSpec(labels={"pyswarm.ready.start-period": "9" * 5000 + "s"})
+    assert settings_of(spec).ready.start_period == 0

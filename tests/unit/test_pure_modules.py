@@ -13,7 +13,7 @@ PURE_MODULES = {
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
     "core/settings": "acme autoscale backup_credentials canary cron cron_times defaults engine_needs label_families"
-    " paths proxy_protocol ready routes run_options sidecars socket_mounts task_template volumes",
+    " paths proxy_protocol ready routes run_options service sidecars socket_mounts task_template volumes",
     "core/transport": "client_addresses port_table",
     "ingress": "plan",
     "ingress/dns": "table wire",

@@ -38,7 +38,6 @@ class Type:
     is_open: bool = False
     """Whether a mapping may have keys that are not in `keys` and do not match `names`."""
     is_required: bool = False
-    is_essential: bool = False
 
 
 @cache
@@ -108,6 +107,6 @@ class _Parser:
             case ast.Call(ast.Name("either"), options):
                 forms = tuple(self._type(option, path) for option in options)
                 return Type(tuple(kind for form in forms for kind in form.kinds), forms)
-            case ast.Call(ast.Name("required" | "essential" as name), [item]):
-                return replace(self._type(item, path), is_required=True, is_essential=name == "essential")
+            case ast.Call(ast.Name("required"), [item]):
+                return replace(self._type(item, path), is_required=True)
         raise ValueError(f"{path} in keys.toml has the unknown type {ast.unparse(node)}")

@@ -48,7 +48,8 @@ def _mistakes(value: Any, expected: Type | None, path: _Path) -> Iterator[_Mista
     if expected is None or not expected.kinds:
         return
     if not _has_kind(value, expected):
-        yield _wrong_kind(value, expected, path)
+        kinds = " or ".join(_KINDS[kind] for kind in expected.kinds)
+        yield _Mistake(path, path, f"must be {kinds}, not {_shown(value)}")
     elif expected.forms:
         yield from _mistake_in_form(value, expected, path)
     elif isinstance(value, dict):
@@ -68,18 +69,11 @@ def _has_kind(value: Any, expected: Type) -> bool:
     return any(isinstance(value, _CLASSES.get(kind, ())) for kind in expected.kinds)
 
 
-def _wrong_kind(value: Any, expected: Type, path: _Path) -> _Mistake:
-    return _Mistake(path, path, f"must be {' or '.join(_KINDS[kind] for kind in expected.kinds)}, not {_shown(value)}")
-
-
 def _mistake_in_form(value: Any, expected: Type, path: _Path) -> Iterator[_Mistake]:
-    """Yield the innermost mistake in a value that has several forms, or name the forms if two mistakes tie."""
+    """Yield the innermost mistake in a value that has several forms."""
     form = next(form for form in expected.forms if _has_kind(value, form))
-    found = sorted(_mistakes(value, form, path), key=_rank)
-    if len(found) > 1 and found[0].path == found[1].path:
-        yield _wrong_kind(value, expected, path)
-    elif found:
-        yield found[0]._replace(path=path)
+    if found := min(_mistakes(value, form, path), key=_rank, default=None):
+        yield found._replace(path=path)
 
 
 def _mistakes_in_mapping(mapping: dict[str, Any], expected: Type, path: _Path) -> Iterator[_Mistake]:
@@ -92,7 +86,7 @@ def _mistakes_in_mapping(mapping: dict[str, Any], expected: Type, path: _Path) -
         elif not expected.is_open:
             unknown.append(key)
     missing = [key for key, child in expected.keys.items() if child.is_required and key not in mapping]
-    if unknown and not any(expected.keys[key].is_essential for key in missing):
+    if unknown:
         yield _Mistake(path, (*path, unknown[0]), _explained_key(unknown[0], mapping[unknown[0]], expected.keys))
     yield from (_Mistake(path, path, f"the key {key} is missing") for key in missing)
 

@@ -44,6 +44,7 @@ def error_of(text: str) -> str:
         ("networks: [back]", "web.networks: undefined network 'back': add it to the section `networks`"),
         ("configs: [site]", "web.configs[0]: undefined config 'site': add it to the section `configs`"),
         ("depends_on: db", "web.depends_on: must be a list or a mapping, not 'db'"),
+        ("devices: [{sorce: x}]", "web.devices[0].sorce: unknown key; did you mean source?"),
         ("environment: [A: b]", "web.environment[0]: must be text, not a mapping"),
         ("command: echo 'a", "web.command: cannot split the text into words: a closing quote is missing"),
         ("healthcheck: {interval: 10 s}", "web.healthcheck.interval: invalid duration '10 s': write it like 1h30m"),

@@ -45,7 +45,7 @@ def test_valid_service_is_accepted(service: str) -> None:
         ("logging: {colour: red}", "logging.colour: unknown key; valid keys: driver, options"),
         ("extends: {service: a, x-own: 1}", "extends.x-own: unknown key; valid keys: service, file"),
         ("post_start: [{comand: a}]", "post_start[0].comand: unknown key; did you mean command?"),
-        ("provider: {typ: a}", "provider: the key type is missing"),
+        ("provider: {typ: a}", "provider.typ: unknown key; did you mean type?"),
     ],
 )
 def test_wrong_value_is_explained(setting: str, message: str) -> None:

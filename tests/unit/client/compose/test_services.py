@@ -1,4 +1,4 @@
-"""Tests the service settings that test_stack_files.py does not test.
+"""Tests the service settings that tests/api/stacks/test_files.py does not test.
 
 Most of these settings are ignored or refused by `docker stack deploy`.
 """

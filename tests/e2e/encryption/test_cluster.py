@@ -84,7 +84,7 @@ def wait_for_new_keys(cluster: Cluster, old: dict[str, str]) -> None:
     wait_for("the keys are replaced", are_replaced)
 
 
-def test_01_names_virtual_ips_ipv6_and_attached_containers(cluster: Cluster) -> None:
+def test_names_virtual_ips_ipv6_and_attached_containers_work(cluster: Cluster) -> None:
     servers, w2 = containers(cluster, "server", 3), cluster.host("w2")
     everyone = {server.id for server in servers}
     run = ("docker", "--host", f"unix://{DEFAULT_SOCKET}", "run", "-d", "--network=back", "--name=guest", *SERVER)
@@ -106,7 +106,7 @@ def test_01_names_virtual_ips_ipv6_and_attached_containers(cluster: Cluster) -> 
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("option", [None, "", "false"], ids=["default", "encrypted", "plain"])
-def test_01_network_of_a_stack_is_encrypted_unless_it_opts_out(cluster: Cluster, tmp_path: Path, option: str) -> None:
+def test_network_of_a_stack_is_encrypted_unless_it_opts_out(cluster: Cluster, tmp_path: Path, option: str) -> None:
     file, name = tmp_path / "compose.yml", f"stack{option}".lower()
     options = {} if option is None else {"encrypted": option}
     file.write_text(json.dumps({**STACK, "networks": {"default": {"driver_opts": options}}}))
@@ -122,7 +122,7 @@ def test_01_network_of_a_stack_is_encrypted_unless_it_opts_out(cluster: Cluster,
 
 
 @pytest.mark.nightly
-def test_01_published_port_is_encrypted_between_the_nodes_but_not_from_the_client(cluster: Cluster) -> None:
+def test_published_port_is_encrypted_between_the_nodes_but_not_from_the_client(cluster: Cluster) -> None:
     flags = ("--name=published", f"--publish=8080:{ECHO}", "--constraint=node.hostname==w1")
     cluster.pyswarm("m1", "service", "create", *QUICK, *flags, *SERVER)
     cluster.wait_running("published", 1)
@@ -152,7 +152,7 @@ def ignoring_os_errors(condition: Callable[[], bool]) -> Callable[[], bool]:
 
 
 @pytest.mark.nightly
-def test_01_route_reaches_a_task_on_another_node_through_the_encrypted_ingress_network(cluster: Cluster) -> None:
+def test_route_reaches_a_task_on_another_node_through_the_encrypted_ingress_network(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "router", "update", "--replicas=1")
     create_backend(cluster, "web", "--route=host=shop.test,port=80")
     (router,) = cluster.wait_running(ROUTER_NAME, 1)
@@ -178,7 +178,7 @@ def private_keys(host: Host) -> list[bytes]:
 
 
 @pytest.mark.nightly
-def test_06_private_key_is_only_in_its_file(cluster: Cluster) -> None:
+def test_private_key_is_only_in_its_file(cluster: Cluster) -> None:
     m1 = cluster.host("m1")
     keys = [key for host in cluster.hosts for key in private_keys(host)]
     rotate(cluster, "m1", "w1", "w2")
@@ -212,7 +212,7 @@ def read_if_present(path: Path) -> bytes:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("down", ["", "w2"], ids=["all nodes", "one node down"])
-def test_07_rotation_under_load_breaks_no_connection(cluster: Cluster, down: str) -> None:
+def test_rotation_under_load_breaks_no_connection(cluster: Cluster, down: str) -> None:
     servers = [server for server in containers(cluster, "server", 3) if server.host.name != down]
     before = public_keys(cluster)
     if down:
@@ -240,7 +240,7 @@ def test_07_rotation_under_load_breaks_no_connection(cluster: Cluster, down: str
 
 
 @pytest.mark.nightly
-def test_08_removed_node_is_cut_off_although_it_keeps_its_key(cluster: Cluster) -> None:
+def test_removed_node_is_cut_off_although_it_keeps_its_key(cluster: Cluster) -> None:
     *others, removed = containers(cluster, "server", 3)
     with ExitStack() as stack:
         kept = stack.enter_context(stream(*others))

@@ -68,7 +68,7 @@ def namespaces(host: Host) -> list[str]:
     return [path.name for path in host.path("/run").glob("netns/pyswarm-*")]
 
 
-def test_02_first_connections_of_new_tasks_succeed_and_are_encrypted(cluster: Cluster) -> None:
+def test_first_connections_of_new_tasks_succeed_and_are_encrypted(cluster: Cluster) -> None:
     script = f"echo {MARKER.decode()} | nc -w 4 first 90 | grep secret && exec sleep 1000"
     cluster.pyswarm("m1", "network", "create", "--opt=encrypted", "new")
     create = ("service", "create", "--network=new", "--restart-condition=none", "--stop-grace-period=1s")
@@ -84,7 +84,7 @@ def test_02_first_connections_of_new_tasks_succeed_and_are_encrypted(cluster: Cl
     cluster.pyswarm("m1", "service", "rm", "first", "from-w1", "from-w2")
 
 
-def test_03_cleartext_frame_of_a_member_is_dropped_without_any_rule(cluster: Cluster) -> None:
+def test_cleartext_frame_of_a_member_is_dropped_without_any_rule(cluster: Cluster) -> None:
     target, member, _ = containers(cluster, "server", 3)
     vni = int(cluster.api("m1").get("/networks/back")["Options"]["com.docker.network.driver.overlay.vxlanid_list"])
     frame = vxlan_frame(vni, address_of(member), address_of(target), 7000)
@@ -110,7 +110,7 @@ def test_03_cleartext_frame_of_a_member_is_dropped_without_any_rule(cluster: Clu
 
 
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
-def test_04_restart_of_the_daemon_loses_no_packet(cluster: Cluster, servers: list[Container], end: int) -> None:
+def test_restart_of_the_daemon_loses_no_packet(cluster: Cluster, servers: list[Container], end: int) -> None:
     one, other, _ = servers
     with stream(one, other) as outgoing, stream(other, one) as incoming:
         firsts = outgoing.wait(), incoming.wait()
@@ -135,7 +135,7 @@ def test_04_restart_of_the_daemon_loses_no_packet(cluster: Cluster, servers: lis
     ],
     ids=["device deleted", "namespace deleted", "device down", "VXLAN device deleted"],
 )
-def test_04_agent_repairs_the_tunnel(cluster: Cluster, servers: list[Container], damage: str) -> None:
+def test_agent_repairs_the_tunnel(cluster: Cluster, servers: list[Container], damage: str) -> None:
     damaged, *others = servers
     vxlan = "pvx" + cluster.api("m1").get("/networks/back")["Id"][:12]
     with ExitStack() as stack:
@@ -150,7 +150,7 @@ def test_04_agent_repairs_the_tunnel(cluster: Cluster, servers: list[Container],
     assert [server.id for server in containers(cluster, "server", 3)] == [server.id for server in servers]
 
 
-def test_04_rebooted_node_has_its_key_and_its_tunnel(cluster: Cluster) -> None:
+def test_rebooted_node_has_its_key_and_its_tunnel(cluster: Cluster) -> None:
     host, key = cluster.host("w1"), cluster.nodes()["w1"]["Tunnel"]
     host.poweroff()
     host.poweron()
@@ -161,7 +161,7 @@ def test_04_rebooted_node_has_its_key_and_its_tunnel(cluster: Cluster) -> None:
     assert cluster.nodes()["w1"]["Tunnel"]["PublicKey"] == key["PublicKey"]
 
 
-def test_09_container_has_an_mtu_whose_packets_need_no_fragments(cluster: Cluster, servers: list[Container]) -> None:
+def test_container_has_an_mtu_whose_packets_need_no_fragments(cluster: Cluster, servers: list[Container]) -> None:
     one, other, _ = servers
     assert one.run("cat /sys/class/net/eth0/mtu") == ["1390"]
     address = address_of(other)
@@ -175,7 +175,7 @@ def test_09_container_has_an_mtu_whose_packets_need_no_fragments(cluster: Cluste
     assert [(len(frame), frame[20] & 0x20) for frame in capture.to_port(PORT) if len(frame) > 1000] == [(1514, 0)]
 
 
-def test_09_node_behind_a_nat_is_reachable_after_a_rotation_and_five_idle_minutes(
+def test_node_behind_a_nat_is_reachable_after_a_rotation_and_five_idle_minutes(
     cluster: Cluster, servers: list[Container]
 ) -> None:
     one, other, hidden = servers
@@ -195,7 +195,7 @@ def test_09_node_behind_a_nat_is_reachable_after_a_rotation_and_five_idle_minute
     assert senders == {hidden.host.address}, "idle peers without a NAT send nothing"
 
 
-def test_10_node_removes_its_tunnel_with_its_last_task_and_its_key_when_it_leaves(cluster: Cluster) -> None:
+def test_node_removes_its_tunnel_with_its_last_task_and_its_key_when_it_leaves(cluster: Cluster) -> None:
     def has_tunnel(host: Host) -> bool:
         return bool(namespaces(host)) or any("wireguard-go" in command for command in host.processes().values())
 

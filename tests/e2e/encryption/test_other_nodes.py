@@ -31,7 +31,7 @@ def check(cluster: Cluster, name: str, *flags: str) -> tuple[str, str]:
     return row["Status"], row["Details"]
 
 
-def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_path: Path) -> None:
+def test_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_path: Path) -> None:
     with new_hosts(1, 2) as cluster:
         assert [check(cluster, "w1", *flags)[0] for flags in ((), ("--encrypt-networks",))] == ["warning", "error"]
         assert NO_KERNEL in check(cluster, "w1")[1]
@@ -69,7 +69,7 @@ def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_
             assert reason in host.run(*run, check=False).stderr.decode()
 
 
-def test_05_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Path) -> None:
+def test_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Path) -> None:
     with userspace_wireguard(), new_hosts(2, 0) as cluster:
         cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "m1")
         cluster.form()
@@ -78,7 +78,7 @@ def test_05_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Pa
             assert "no node of the cluster supports encrypted networks" in refused
 
 
-def test_05_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -> None:
+def test_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -> None:
     with new_hosts(1, 1) as cluster:
         w1, rule = cluster.host("w1"), ("INPUT", "-p", "udp", "--dport", str(PORT), "-j", "DROP")
         w1.run("iptables", "-I", *rule)

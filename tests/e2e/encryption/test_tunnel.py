@@ -158,7 +158,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 
 @pytest.mark.parametrize("network", [SECRET, PLAIN], ids=["encrypted", "plain"])
-def test_02_link_shows_only_the_data_of_plain_networks(world: World, network: int) -> None:
+def test_link_shows_only_the_data_of_plain_networks(world: World, network: int) -> None:
     with world.capture(1) as capture, world.stream(network, 1, 2) as stream:
         stream.wait()
     assert bool(capture.count(MARKER)) == (network == PLAIN)
@@ -166,7 +166,7 @@ def test_02_link_shows_only_the_data_of_plain_networks(world: World, network: in
 
 
 @pytest.mark.nightly
-def test_03_cleartext_frame_of_a_member_reaches_only_a_plain_network(world: World) -> None:
+def test_cleartext_frame_of_a_member_reaches_only_a_plain_network(world: World) -> None:
     target, sender = world.nodes[1], world.nodes[2]
     with ExitStack() as stack:
         servers = {key: stack.enter_context(target.containers[key].call(udp_server, 7000)) for key in (SECRET, PLAIN)}
@@ -184,7 +184,7 @@ def test_03_cleartext_frame_of_a_member_reaches_only_a_plain_network(world: Worl
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("part", ["device", "namespace"])
-def test_04_deleted_tunnel_sends_nothing_and_is_repaired(world: World, part: str) -> None:
+def test_deleted_tunnel_sends_nothing_and_is_repaired(world: World, part: str) -> None:
     node = world.nodes[1]
     tunnel = node.encryption.device
     with world.capture(1) as capture, world.stream(SECRET, 2, 1) as incoming:
@@ -208,7 +208,7 @@ def test_04_deleted_tunnel_sends_nothing_and_is_repaired(world: World, part: str
 
 
 @pytest.mark.nightly
-def test_04_restart_keeps_the_sessions_and_loses_no_packet(world: World) -> None:
+def test_restart_keeps_the_sessions_and_loses_no_packet(world: World) -> None:
     node = world.nodes[1]
     with world.stream(SECRET, 1, 2) as outgoing, world.stream(SECRET, 2, 1) as incoming:
         first = outgoing.wait(), incoming.wait()
@@ -222,7 +222,7 @@ def test_04_restart_keeps_the_sessions_and_loses_no_packet(world: World) -> None
 
 
 @pytest.mark.nightly
-def test_07_datagrams_pass_in_each_step_of_a_rotation(world: World) -> None:
+def test_datagrams_pass_in_each_step_of_a_rotation(world: World) -> None:
     with world.capture(1) as capture, world.stream(SECRET, 1, 2) as outgoing, world.stream(SECRET, 2, 1) as incoming:
         first = outgoing.wait(), incoming.wait()
         for number in (1, 2):
@@ -236,7 +236,7 @@ def test_07_datagrams_pass_in_each_step_of_a_rotation(world: World) -> None:
 
 
 @pytest.mark.nightly
-def test_08_peer_cannot_send_into_a_network_without_its_containers(world: World) -> None:
+def test_peer_cannot_send_into_a_network_without_its_containers(world: World) -> None:
     target = world.nodes[1]
     with (
         target.containers[SECRET].call(udp_server, 7000) as secret,
@@ -249,7 +249,7 @@ def test_08_peer_cannot_send_into_a_network_without_its_containers(world: World)
 
 
 @pytest.mark.nightly
-def test_08_removed_node_cannot_use_its_key_and_finds_its_peer_unreachable(
+def test_removed_node_cannot_use_its_key_and_finds_its_peer_unreachable(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(device, "CHECK_PERIOD", 0.5)
@@ -275,7 +275,7 @@ def test_08_removed_node_cannot_use_its_key_and_finds_its_peer_unreachable(
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("version", "mtu"), [(6, 1370), (4, 1390)], ids=["IPv6 nodes", "IPv4 nodes"])
-def test_09_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int, mtu: int) -> None:
+def test_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int, mtu: int) -> None:
     for number, node in world.nodes.items():
         node.host.ip(f"address replace fd55::{number}/64 dev eth0 nodad")
         node.address = f"fd55::{number}" if version == 6 else f"192.168.55.{number}"
@@ -296,7 +296,7 @@ def test_09_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int,
 
 
 @pytest.mark.nightly
-def test_10_speed_of_one_connection(world: World) -> None:
+def test_speed_of_one_connection_is_printed_with_and_without_encryption(world: World) -> None:
     def receive(server: socket.socket) -> float:
         with server.accept()[0] as connection:
             began, size = time.monotonic(), 0
@@ -317,7 +317,7 @@ def test_10_speed_of_one_connection(world: World) -> None:
 
 
 @pytest.mark.nightly
-def test_09_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(world: World) -> None:
+def test_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(world: World) -> None:
     node, key = world.nodes[2], world.tunnels[1].key
     node.address = "192.168.55.200"  # no host has this address, so node 1 must learn the endpoint
     with closing(node.host.call(Nftables)) as nftables:
@@ -343,7 +343,7 @@ def test_09_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(wo
 
 
 @pytest.mark.nightly
-def test_10_node_sets_and_reads_many_peers(world: World) -> None:
+def test_node_sets_and_reads_many_peers(world: World) -> None:
     node, networks = world.nodes[3], world.networks(3)
     network, peers = networks[network_id(OTHER)], {}
     for number in range(500):
@@ -361,7 +361,7 @@ def test_10_node_sets_and_reads_many_peers(world: World) -> None:
 
 
 @pytest.mark.nightly
-def test_10_node_without_encrypted_networks_has_no_tunnel(world: World) -> None:
+def test_node_without_encrypted_networks_has_no_tunnel(world: World) -> None:
     node = world.nodes[3]
     assert node.apply({}) == {}
     assert not node.namespace.exists()

@@ -62,7 +62,7 @@ def wait_for_version(project: Project, version: object) -> None:
     wait_for(f"the task has version {version}", shows)
 
 
-def test_07_images_outlive_the_builder(tmp_path: Path) -> None:
+def test_images_outlive_the_builder(tmp_path: Path) -> None:
     with new_hosts(3, 1) as cluster:
         cluster.form(hosts=cluster.hosts[:3])
         built_project(cluster, tmp_path, 1, node="w1").run("deploy", "--detach")
@@ -109,7 +109,7 @@ def limit_disk(cluster: Cluster, name: str, size: str) -> None:
 
 
 class TestOneManager:
-    def test_08_broken_upload_and_full_disks_change_no_service(self, cluster: Cluster, tmp_path: Path) -> None:
+    def test_broken_upload_and_full_disks_change_no_service(self, cluster: Cluster, tmp_path: Path) -> None:
         for host in cluster.hosts:
             limit_disk(cluster, host.name, "20m")
         project = built_project(cluster, tmp_path, 1)
@@ -139,7 +139,7 @@ class TestOneManager:
             limit_disk(cluster, name, "200m")
         wait_for("three copies", lambda: all(item["Copies"] == 3 for item in images(cluster)), timeout=120)
 
-    def test_13_image_for_another_architecture_stays_pending(self, cluster: Cluster) -> None:
+    def test_image_for_another_architecture_stays_pending(self, cluster: Cluster) -> None:
         push(cluster, "arm", build_of(layer(1), architecture="arm64"))
         create = ("service", "create", "--detach", "--name", "arm", "pyswarm.invalid/arm", "true")
         docker(cluster, "m1", *create, path=DEFAULT_SOCKET)
@@ -149,7 +149,7 @@ class TestOneManager:
         assert "is used by service arm" in cluster.pyswarm("m1", "image", "rm", "arm", check=False)
         cluster.pyswarm("m1", "service", "rm", "arm")
 
-    def test_10_both_rollbacks_work_after_the_clean_up(self, cluster: Cluster, tmp_path: Path) -> None:
+    def test_both_rollbacks_work_after_the_clean_up(self, cluster: Cluster, tmp_path: Path) -> None:
         for version in range(1, 11):
             (project := built_project(cluster, tmp_path, version)).deploy()
         cluster.pyswarm("m1", "service", "update", "--env-add", "A=1", "--image", "busybox", "shop_web")

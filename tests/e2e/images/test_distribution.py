@@ -51,7 +51,7 @@ def file_in_task(cluster: Cluster, node: str, service: str, path: str) -> bytes:
     return cluster.host(node).run("docker", "exec", container, "cat", path).stdout
 
 
-def test_06_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster) -> None:
+def test_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster) -> None:
     base = [layer_of(f"base{number}", os.urandom(66 * MB)) for number in range(3)]
     first = push(cluster, "shop/web", runnable(*base, layer_of("app", os.urandom(MB))))
     run_service(cluster, "web", first, "--mode", "global", "--update-parallelism", "0")
@@ -77,7 +77,7 @@ def test_06_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster
         wait_for(f"the engine of {host.name} has no images", lambda host=host: not engine_images(host))
 
 
-def test_06_node_fetches_only_its_platform_of_an_index(cluster: Cluster) -> None:
+def test_node_fetches_only_its_platform_of_an_index(cluster: Cluster) -> None:
     foreign = build_of(layer_of("app", os.urandom(20 * MB)), architecture="s390x")
     builds = {"s390x": foreign, "amd64": runnable(layer_of("app", b"native"))}
     listed = [
@@ -95,7 +95,7 @@ def test_06_node_fetches_only_its_platform_of_an_index(cluster: Cluster) -> None
 
 
 @pytest.mark.parametrize("node", ["w1", "w2", "m1", "m2"])
-def test_09_damaged_blob_is_fetched_from_another_holder(cluster: Cluster, node: str) -> None:
+def test_damaged_blob_is_fetched_from_another_holder(cluster: Cluster, node: str) -> None:
     content = os.urandom(MB)
     layer = layer_of("app", content)
     image = push(cluster, f"damaged/{node}", runnable(layer))
@@ -110,7 +110,7 @@ def test_09_damaged_blob_is_fetched_from_another_holder(cluster: Cluster, node: 
 
 
 @pytest.mark.parametrize("node", ["w1", "w2"])
-def test_09_task_names_the_cause_if_all_copies_are_damaged(cluster: Cluster, node: str) -> None:
+def test_task_names_the_cause_if_all_copies_are_damaged(cluster: Cluster, node: str) -> None:
     layer = layer_of("app", os.urandom(MB))
     build = runnable(layer)
     image = push(cluster, f"lost/{node}", build)
@@ -128,7 +128,7 @@ def test_09_task_names_the_cause_if_all_copies_are_damaged(cluster: Cluster, nod
     cluster.wait_running(f"lost-{node}", 1)
 
 
-def test_11_image_is_readable_only_by_its_nodes(cluster: Cluster) -> None:
+def test_image_is_readable_only_by_its_nodes(cluster: Cluster) -> None:
     layer, w1, w2 = layer_of("secret", os.urandom(1000)), cluster.host("w1"), cluster.host("w2")
     build = runnable(layer)
     image = push(cluster, "private", build)

@@ -106,7 +106,7 @@ def outcomes(cluster: Cluster, service: str) -> dict[str, str]:
     return wait_for(f"the tasks of {service} run or are rejected", states)
 
 
-def test_12_five_nodes_cause_one_download_of_each_blob(cluster: Cluster, tmp_path: Path) -> None:
+def test_five_nodes_cause_one_download_of_each_blob(cluster: Cluster, tmp_path: Path) -> None:
     registry = Registry(cluster, tmp_path)
     with registry.running():
         image = registry.push("web")
@@ -115,7 +115,7 @@ def test_12_five_nodes_cause_one_download_of_each_blob(cluster: Cluster, tmp_pat
         assert list(registry.downloads().values()) == [1, 1]
 
 
-def test_12_task_moves_while_the_registry_is_off(cluster: Cluster, tmp_path: Path) -> None:
+def test_task_moves_while_the_registry_is_off(cluster: Cluster, tmp_path: Path) -> None:
     registry = Registry(cluster, tmp_path)
     with registry.running():
         image = registry.push("moving")
@@ -126,7 +126,7 @@ def test_12_task_moves_while_the_registry_is_off(cluster: Cluster, tmp_path: Pat
     wait_for("the task runs on w1", lambda: cluster.containers("w1", label=["com.docker.swarm.service.name=moving"]))
 
 
-def test_12_private_image_reaches_no_service_without_credentials(cluster: Cluster, tmp_path: Path) -> None:
+def test_private_image_reaches_no_service_without_credentials(cluster: Cluster, tmp_path: Path) -> None:
     registry = Registry(cluster, tmp_path)
     with registry.running():
         image = registry.push("private")
@@ -140,7 +140,7 @@ def test_12_private_image_reaches_no_service_without_credentials(cluster: Cluste
         assert not any("private" in name for name in engine_images(cluster.host(node)))
 
 
-def test_12_cache_covers_running_services_once_it_is_on(cluster: Cluster, tmp_path: Path) -> None:
+def test_cache_covers_running_services_once_it_is_on(cluster: Cluster, tmp_path: Path) -> None:
     registry = Registry(cluster, tmp_path)
     cluster.pyswarm("m1", "update", "--image-cache", "off")
     with registry.running():

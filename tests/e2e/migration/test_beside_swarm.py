@@ -52,7 +52,7 @@ def assert_served(swarm: Swarm, port: int, node_id: str) -> None:
         wait_for(f"{host.name} serves {port}", lambda host=host: fetch(host.address, port) == f"api-{node_id}")
 
 
-def test_02_check_names_swarms_port_and_gives_no_destructive_advice(swarm: Swarm) -> None:
+def test_check_names_swarms_port_and_gives_no_destructive_advice(swarm: Swarm) -> None:
     for host in ("m1", "w1"):
         output = swarm.cluster.pyswarm(host, "check")
         assert "Docker Swarm uses UDP 4789" in output
@@ -62,7 +62,7 @@ def test_02_check_names_swarms_port_and_gives_no_destructive_advice(swarm: Swarm
     assert "uses UDP 4789 too" in swarm.cluster.pyswarm("m1", "check", "--data-path-port=4789", check=False)
 
 
-def test_01_init_join_and_deploy_need_no_flags(swarm: Swarm, tmp_path: Path) -> None:
+def test_init_join_and_deploy_need_no_flags(swarm: Swarm, tmp_path: Path) -> None:
     cluster, tasks = swarm.cluster, swarm.running("shop_web")
     output = cluster.pyswarm("m1", "init")
     assert "open TCP 2387 and 2388 on managers, and TCP 7947 and UDP 4799 on all nodes" in output
@@ -87,7 +87,7 @@ def test_01_init_join_and_deploy_need_no_flags(swarm: Swarm, tmp_path: Path) -> 
     assert "UDP 4799" in cluster.pyswarm("w1", "check", cluster.host("m1").address)
 
 
-def test_02_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> None:
+def test_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> None:
     cluster = swarm.cluster
     networks = {item["Id"]: item["Name"] for item in swarm.api().get("/networks") if item["Scope"] == "swarm"}
     containers = {task["Status"]["ContainerStatus"]["ContainerID"] for task in swarm.api().get("/tasks")}

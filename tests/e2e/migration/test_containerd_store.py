@@ -11,7 +11,7 @@ from tests.support.lab.swarm import Swarm
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 
-def test_05_many_secrets_are_read_on_an_engine_without_any_image() -> None:
+def test_many_secrets_are_read_on_an_engine_without_any_image() -> None:
     secrets = {f"key.{number}": base64.b64encode(bytes([number]) * (number + 1)).decode() for number in range(200)}
     with new_hosts(1, 0) as cluster:
         use_containerd_store(cluster.host("m1"))

@@ -27,9 +27,7 @@ def cluster(swarm: Swarm) -> Cluster:
     return swarm.cluster
 
 
-def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_again(
-    swarm: Swarm, cluster: Cluster
-) -> None:
+def test_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_again(swarm: Swarm, cluster: Cluster) -> None:
     database = deploy_database(swarm, "shop", web=web_service())
     with recording_runs(swarm, "shop_db") as runs:
         for command in ("move", "back", "move"):
@@ -47,7 +45,7 @@ def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_aga
 
 
 @pytest.mark.nightly
-def test_08_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluster: Cluster) -> None:
+def test_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluster: Cluster) -> None:
     database = deploy_database(swarm, "moved")
     with database.writing() as writer, recording_runs(swarm, "moved_db") as runs:
         migrate(cluster, "move", "moved")
@@ -60,7 +58,7 @@ def test_08_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluste
 
 
 @pytest.mark.nightly
-def test_08_killed_command_continues_when_it_is_repeated(swarm: Swarm, cluster: Cluster) -> None:
+def test_killed_command_continues_when_it_is_repeated(swarm: Swarm, cluster: Cluster) -> None:
     database = deploy_database(swarm, "again", web=web_service())
     with database.writing(pause=0.3) as writer, recording_runs(swarm, "again_db") as runs:
         for command in ("move", "back"):
@@ -71,7 +69,7 @@ def test_08_killed_command_continues_when_it_is_repeated(swarm: Swarm, cluster: 
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("command", "other"), [("move", "back"), ("back", "move")], ids=["forward", "backward"])
-def test_08_command_that_is_killed_after_any_change_can_be_reversed(
+def test_command_that_is_killed_after_any_change_can_be_reversed(
     command: str, other: str, swarm: Swarm, cluster: Cluster
 ) -> None:
     stack = f"killed-{command}"
@@ -91,7 +89,7 @@ def test_08_command_that_is_killed_after_any_change_can_be_reversed(
 
 
 @pytest.mark.nightly
-def test_08_nothing_starts_until_a_slow_container_has_ended(swarm: Swarm, cluster: Cluster) -> None:
+def test_nothing_starts_until_a_slow_container_has_ended(swarm: Swarm, cluster: Cluster) -> None:
     """Swarm deletes the task before that. The service has no volume, so no agent's guard can help."""
     slow = web_service(stop_grace_period="15s", command=["sleep", "999"])
     swarm.deploy("slow", {"version": "3.8", "services": {"app": slow}})
@@ -108,7 +106,7 @@ def test_08_nothing_starts_until_a_slow_container_has_ended(swarm: Swarm, cluste
 
 
 @pytest.mark.nightly
-def test_07_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster: Cluster) -> None:
+def test_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster: Cluster) -> None:
     database = deploy_database(swarm, "broken", web=web_service())
     cluster.pyswarm("m1", "service", "update", "--detach", "--entrypoint", "false", "broken_db")
     with database.writing() as writer, recording_runs(swarm, "broken_db") as runs:
@@ -121,7 +119,7 @@ def test_07_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster:
 
 
 @pytest.mark.nightly
-def test_07_service_that_finds_no_node_stops_the_move_before_the_database_stops(swarm: Swarm, cluster: Cluster) -> None:
+def test_service_that_finds_no_node_stops_the_move_before_the_database_stops(swarm: Swarm, cluster: Cluster) -> None:
     deploy_database(swarm, "early", web=web_service())
     cluster.pyswarm("m1", "service", "update", "--detach", "--constraint-add", "node.labels.a==b", "early_web")
     with recording_runs(swarm, "early_db") as runs:
@@ -131,7 +129,7 @@ def test_07_service_that_finds_no_node_stops_the_move_before_the_database_stops(
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("mount", ["type=volume,source=guarded", "type=bind,source=/srv/host"])
-def test_07_task_waits_for_swarms_writer_without_migrate(mount: str, swarm: Swarm, cluster: Cluster) -> None:
+def test_task_waits_for_swarms_writer_without_migrate(mount: str, swarm: Swarm, cluster: Cluster) -> None:
     def create(name: str, options: str = "") -> tuple[str, ...]:
         flags = ("--detach", "--no-resolve-image", "--constraint", "node.hostname==w1", "--stop-grace-period", "1s")
         mounted = f"{mount},target=/data{options}"

@@ -49,7 +49,7 @@ def for_swarm(file: Path) -> dict[str, Any]:
     return project | {"secrets": {name: {"external": True} for name in project.get("secrets", ())}}
 
 
-def test_08_votes_are_kept_through_move_back_and_move(swarm: Swarm) -> None:
+def test_votes_are_kept_through_move_back_and_move(swarm: Swarm) -> None:
     hosts = [host.address for host in swarm.cluster.hosts]
 
     def vote(choice: str, result: str) -> None:
@@ -79,7 +79,7 @@ def is_installed(host: Host) -> bool:
     return False
 
 
-async def test_08_posts_are_kept_through_move_back_and_move(swarm: Swarm) -> None:
+async def test_posts_are_kept_through_move_back_and_move(swarm: Swarm) -> None:
     hosts = swarm.cluster.hosts
     project = for_swarm(EXAMPLES / "blog/docker-compose.yml")
     # WordPress waits for these names, which Swarm's resolver cannot look up without the internet.

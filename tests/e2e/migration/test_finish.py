@@ -19,7 +19,7 @@ def states(swarm: Swarm) -> list[str]:
     return [swarm.api(host.name).get("/info")["Swarm"]["LocalNodeState"] for host in swarm.cluster.hosts]
 
 
-def test_10_finish_ends_swarm_only_when_nothing_is_left_and_restarts_no_container() -> None:
+def test_finish_ends_swarm_only_when_nothing_is_left_and_restarts_no_container() -> None:
     with both_clusters(2, 1) as (swarm, cluster):
         m1 = cluster.host("m1")
         swarm.deploy("shop", {"version": "3.8", "services": {"web": web_service(8080)}})

@@ -96,7 +96,7 @@ def leftovers(swarm: Swarm) -> list[Any]:
     return [*api.get("/services", READERS), *containers, *api.get("/images/json", READERS)]
 
 
-def test_03_plan_changes_nothing_and_names_what_does_not_carry_over(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
+def test_plan_changes_nothing_and_names_what_does_not_carry_over(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
     def create(name: str, *flags: str) -> None:
         swarm.docker("m1", "service", "create", *LOOSE, "--name", name, *flags, "busybox", "sleep", "1000")
 
@@ -137,7 +137,7 @@ def test_03_plan_changes_nothing_and_names_what_does_not_carry_over(swarm: Swarm
     swarm.docker("m1", "rm", "--force", by_hand)
 
 
-def test_04_copy_starts_no_task_and_continues_after_the_advice_is_followed(swarm: Swarm, cluster: Cluster) -> None:
+def test_copy_starts_no_task_and_continues_after_the_advice_is_followed(swarm: Swarm, cluster: Cluster) -> None:
     first = migrate(cluster, "copy", check=False)
     assert "+ service shop_web" in first
     assert "! service legacy cannot be copied" in first
@@ -166,7 +166,7 @@ def test_04_copy_starts_no_task_and_continues_after_the_advice_is_followed(swarm
         assert "is stopped by a migration" in cluster.pyswarm("m1", "service", "explain", name)
 
 
-def test_05_large_binary_secret_arrives_unchanged_and_is_in_no_file(swarm: Swarm, cluster: Cluster) -> None:
+def test_large_binary_secret_arrives_unchanged_and_is_in_no_file(swarm: Swarm, cluster: Cluster) -> None:
     assert has_data(cluster, "large", LARGE)
     assert leftovers(swarm) == []
     encoded = base64.b64encode(MARK)
@@ -187,7 +187,7 @@ def kill_while_reading(swarm: Swarm, with_children: bool) -> None:
     assert "late" not in [secret["Spec"]["Name"] for secret in swarm.cluster.api("m1").get("/secrets")]
 
 
-def test_05_reader_is_removed_although_the_command_is_killed(swarm: Swarm) -> None:
+def test_reader_is_removed_although_the_command_is_killed(swarm: Swarm) -> None:
     swarm.docker("m1", "secret", "create", "late", "-", input=b"\0late\n")
 
     kill_while_reading(swarm, with_children=False)
@@ -195,7 +195,7 @@ def test_05_reader_is_removed_although_the_command_is_killed(swarm: Swarm) -> No
     wait_for("the reader is removed", lambda: leftovers(swarm) == [])
 
 
-def test_05_reader_ends_by_itself_if_all_processes_are_killed(swarm: Swarm, cluster: Cluster) -> None:
+def test_reader_ends_by_itself_if_all_processes_are_killed(swarm: Swarm, cluster: Cluster) -> None:
     kill_while_reading(swarm, with_children=True)
 
     name = swarm.api().get("/services", READERS)[0]["Spec"]["Name"]
@@ -206,7 +206,7 @@ def test_05_reader_ends_by_itself_if_all_processes_are_killed(swarm: Swarm, clus
     assert leftovers(swarm) == []
 
 
-def test_04_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> None:
+def test_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> None:
     def rotate(*flags: str) -> None:
         swarm.docker("m1", "service", "update", "--detach", *flags, "scratch")
 
@@ -232,7 +232,7 @@ def test_04_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> Non
     assert cluster.api("m1").get("/tasks") == []
 
 
-def test_04_copy_continues_after_a_kill_at_each_call(swarm: Swarm, cluster: Cluster) -> None:
+def test_copy_continues_after_a_kill_at_each_call(swarm: Swarm, cluster: Cluster) -> None:
     swarm.docker("m1", "network", "create", "--driver", "overlay", "blog")
     swarm.docker("m1", "config", "create", "theme", "-", input=b"dark")
     flags = ("--replicas", "0", "--publish", "80", "--network", "blog", "--config", "theme", "--secret", "token")
@@ -259,7 +259,7 @@ def test_04_copy_continues_after_a_kill_at_each_call(swarm: Swarm, cluster: Clus
     wait_for("all readers are removed", lambda: leftovers(swarm) == [])
 
 
-def test_03_encrypted_network_is_never_copied_without_encryption(swarm: Swarm, cluster: Cluster) -> None:
+def test_encrypted_network_is_never_copied_without_encryption(swarm: Swarm, cluster: Cluster) -> None:
     swarm.docker("m1", "network", "create", "--driver", "overlay", "--opt", "encrypted", "private")
 
     output = cluster.pyswarm("m1", "migrate", "copy", check=False)
@@ -270,7 +270,7 @@ def test_03_encrypted_network_is_never_copied_without_encryption(swarm: Swarm, c
     swarm.docker("m1", "network", "rm", "private")
 
 
-def test_03_secret_of_the_same_name_with_other_data_is_refused(swarm: Swarm, cluster: Cluster) -> None:
+def test_secret_of_the_same_name_with_other_data_is_refused(swarm: Swarm, cluster: Cluster) -> None:
     for name, data in (("same", b"1"), ("other", b"2")):
         swarm.docker("m1", "secret", "create", name, "-", input=b"1")
         cluster.pyswarm("m1", "secret", "create", name, "-", input=data)
@@ -284,7 +284,7 @@ def test_03_secret_of_the_same_name_with_other_data_is_refused(swarm: Swarm, clu
     assert has_data(cluster, "other", b"2")
 
 
-def test_04_private_image_keeps_its_digest_and_gets_credentials(swarm: Swarm, cluster: Cluster, tmp_path: Path) -> None:
+def test_private_image_keeps_its_digest_and_gets_credentials(swarm: Swarm, cluster: Cluster, tmp_path: Path) -> None:
     host = cluster.host("m1")
 
     def logged_in(*command: str) -> str:
@@ -316,7 +316,7 @@ def test_04_private_image_keeps_its_digest_and_gets_credentials(swarm: Swarm, cl
             end(registry)
 
 
-def test_04_stack_plan_shows_no_change_after_the_move(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
+def test_stack_plan_shows_no_change_after_the_move(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
     migrate(cluster, "move", "shop")
 
     plan = cluster.pyswarm("m1", "stack", "plan", "--resolve-image", "never", "-c", str(shop), "shop", check=False)
@@ -329,14 +329,14 @@ def test_04_stack_plan_shows_no_change_after_the_move(swarm: Swarm, cluster: Clu
     assert "moved" in migrate(cluster, "status")
 
 
-def test_04_job_runs_with_the_command_that_explain_gives(cluster: Cluster) -> None:
+def test_job_runs_with_the_command_that_explain_gives(cluster: Cluster) -> None:
     for name, count in (("shop_seed", 1), ("sweep", 2)):
         command = cluster.pyswarm("m1", "service", "explain", name).partition("start it with: pyswarm ")[2]
         cluster.pyswarm("m1", *command.splitlines()[0].split())
         assert [task["Status"]["State"] for task in cluster.tasks(name)] == ["complete"] * count
 
 
-def test_03_commands_say_where_they_must_run(swarm: Swarm, cluster: Cluster) -> None:
+def test_commands_say_where_they_must_run(swarm: Swarm, cluster: Cluster) -> None:
     assert "not a manager of a Docker Swarm" in cluster.pyswarm("w1", "migrate", "plan", check=False)
     assert "not the socket of a Docker Engine" in migrate(
         cluster, "plan", f"--engine=unix://{DEFAULT_SOCKET}", check=False

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 PORT = 8080
 
 
-def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() -> None:
+def test_port_that_the_engine_holds_is_taken_over_without_a_failed_request() -> None:
     """Without IPVS, Swarm's port has the mode host. The copy gets a port in mode ingress."""
     with both_clusters(1, 1) as (swarm, cluster):
         swarm.deploy("site", {"version": "3.8", "services": {"web": web_service(PORT)}})
@@ -43,6 +43,6 @@ def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() 
 
 
 @emulated
-def test_06_port_of_swarms_routing_mesh_is_handed_over_on_a_kernel_with_ipvs() -> None:
+def test_port_of_swarms_routing_mesh_is_handed_over_on_a_kernel_with_ipvs() -> None:
     tests = Path(__file__).with_name("routing_mesh.py")
     run_tests_in_qemu(tests, ("br_netfilter", "ip_vs", "ip_vs_rr"), timeout=1700, slow_clock=True)

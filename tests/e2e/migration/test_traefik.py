@@ -15,7 +15,7 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 
-def test_09_moved_traefik_follows_pyswarm_after_the_daemon_was_restarted_killed_and_upgraded(tmp_path: Path) -> None:
+def test_moved_traefik_follows_pyswarm_after_the_daemon_was_restarted_killed_and_upgraded(tmp_path: Path) -> None:
     install_from_conda(TRAEFIK)
     stack = yaml.safe_load(TUTORIAL.read_text())
     # Swarm needs these two changes in a kernel without IPVS.

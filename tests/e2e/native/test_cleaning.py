@@ -19,7 +19,7 @@ def import_image(folder: Path, name: str) -> None:
     subprocess.run(command, input=layer(("imported", b"")), check=True)
 
 
-async def test_14_cleaning_keeps_used_layers_and_imported_images(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_cleaning_keeps_used_layers_and_imported_images(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     folder, base = tmp_path / "images", layer(("base", b""))
     earlier = NativeImages(folder)
     with loopback_registry(tmp_path) as registry:

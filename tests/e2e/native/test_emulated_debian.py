@@ -31,11 +31,11 @@ def apparmor(tmp_path: Path) -> str:
 
 
 @emulated
-def test_06_tasks_are_confined_or_fail(apparmor: str) -> None:
+def test_tasks_are_confined_or_fail(apparmor: str) -> None:
     command = [sys.executable, "-m", "tests.support.processes.emulated_node", apparmor]
     run_in_qemu(command, timeout=1700, slow_clock=True, systemd=True)
 
 
 @emulated
-def test_04_contract_holds_with_crun_on_cgroup_v2(apparmor: str) -> None:
+def test_contract_holds_with_crun_on_cgroup_v2(apparmor: str) -> None:
     run_in_qemu(["sh", "-ec", _CONTRACT, sys.executable, apparmor], timeout=1700, slow_clock=True, systemd=True)

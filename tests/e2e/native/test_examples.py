@@ -37,7 +37,7 @@ def deploy(cluster: Cluster, stack: str, *files: Path) -> None:
     cluster.host("m1").run("env", "VOTE_PASSWORD=secret", "pyswarm", "stack", "deploy", *flags, stack, timeout=600)
 
 
-def test_01_votes_are_counted(cluster: Cluster) -> None:
+def test_votes_are_counted(cluster: Cluster) -> None:
     deploy(cluster, "vote", EXAMPLES / "vote/compose.yml")
     for host, choice in zip(cluster.hosts, ("cats", "dogs"), strict=True):
         Voter().vote(host.address, choice)
@@ -46,7 +46,7 @@ def test_01_votes_are_counted(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "stack", "rm", "vote")
 
 
-async def test_01_posts_are_served_through_the_router(cluster: Cluster, tmp_path: Path) -> None:
+async def test_posts_are_served_through_the_router(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "placement.yml").write_text(PLACEMENT)
     deploy(cluster, "blog", EXAMPLES / "blog/docker-compose.yml", tmp_path / "placement.yml")
     wait_for("the installation page finds the database", lambda: has_database(cluster.host("m1")))

@@ -79,7 +79,7 @@ def images_of(host: Host) -> str:
     return host.run(*host.image_program(), "images", "--all", "--digests").stdout.decode()
 
 
-def test_07_password_and_index_with_zstd(cluster: Cluster, registry: RegistryFiles) -> None:
+def test_private_index_with_zstd_layers_runs_only_with_the_password(cluster: Cluster, registry: RegistryFiles) -> None:
     own = registry.add("app:own", BUSYBOX, HELLO, compression="zstd")
     other = registry.add("app:other", BUSYBOX, layer(("hello", b"other")), architecture=OTHER_ARCHITECTURE)
     image = f"{ADDRESS}/app:1"
@@ -98,7 +98,7 @@ def test_07_password_and_index_with_zstd(cluster: Cluster, registry: RegistryFil
     assert not [path for path in files if path.is_file() and any(text in path.read_bytes() for text in hidden)]
 
 
-def test_07_127_layers_with_whiteouts_and_an_opaque_folder(cluster: Cluster, registry: RegistryFiles) -> None:
+def test_whiteouts_and_opaque_folders_apply_across_127_layers(cluster: Cluster, registry: RegistryFiles) -> None:
     first = layer(("gone", b""), ("kept", b""), member("opaque"), ("opaque/old", b""))
     last = layer((".wh.gone", b""), member("opaque"), ("opaque/.wh..wh..opq", b""), ("opaque/new", b""))
     between = [layer((f"many/{number}", b""), ("top", b"%d" % number)) for number in range(124)]
@@ -107,7 +107,7 @@ def test_07_127_layers_with_whiteouts_and_an_opaque_folder(cluster: Cluster, reg
     assert run(cluster, f"{ADDRESS}/deep:1", script).split() == ["/kept", "new", "124", "123"]
 
 
-def test_07_wrong_digest_fails_the_task(cluster: Cluster, registry: RegistryFiles) -> None:
+def test_wrong_digest_fails_the_task(cluster: Cluster, registry: RegistryFiles) -> None:
     data = layer(("hello", b"right"))
     manifest = registry.add("damaged:1", BUSYBOX, data, compression="")["digest"]
     registry.blob(digest_of(data)).write_bytes(layer(("hello", b"wrong")))
@@ -118,13 +118,13 @@ def test_07_wrong_digest_fails_the_task(cluster: Cluster, registry: RegistryFile
     assert "cannot be pulled" in run(cluster, f"{ADDRESS}/damaged@{manifest}", "true")
 
 
-def test_07_image_of_another_platform_is_refused(cluster: Cluster, registry: RegistryFiles) -> None:
+def test_image_of_another_platform_is_refused(cluster: Cluster, registry: RegistryFiles) -> None:
     registry.add("foreign:1", BUSYBOX, HELLO, architecture=OTHER_ARCHITECTURE)
     error = run(cluster, f"{ADDRESS}/foreign:1", "true", Platform=f"linux/{ARCHITECTURE}")
     assert f"is for the platform linux/{OTHER_ARCHITECTURE}, not for linux/{ARCHITECTURE}" in error
 
 
-def test_08_layers_write_nothing_outside_the_image(cluster: Cluster, registry: RegistryFiles) -> None:
+def test_layers_write_nothing_outside_the_image(cluster: Cluster, registry: RegistryFiles) -> None:
     outside = cluster.host("m1").path("/srv/host")
     link = member("link", tarfile.SYMTYPE, linkname="/srv/host")
     cases = {
@@ -152,7 +152,7 @@ def token_for(certificate: bytes, key: bytes, repository: str) -> str:
     return f"{signed}.{encoded(b''.join(number.to_bytes(32) for number in utils.decode_dss_signature(signature)))}"
 
 
-def test_07_private_ca_and_token_service(cluster: Cluster, tmp_path: Path) -> None:
+def test_image_is_pulled_with_a_private_ca_and_a_token_service(cluster: Cluster, tmp_path: Path) -> None:
     server, address = cluster.host("m1"), f"{cluster.host('m1').address}:5443"
     certificate, key = server_certificate(server.address)
     pem, key_file = tmp_path / "ca.crt", tmp_path / "key"
@@ -182,7 +182,7 @@ def test_07_private_ca_and_token_service(cluster: Cluster, tmp_path: Path) -> No
         assert run(cluster, image, "cat /hello", "w1", auth) == "world"
 
 
-def test_07_image_of_the_cluster_runs_and_is_deleted_with_its_layers(cluster: Cluster) -> None:
+def test_image_of_the_cluster_runs_and_is_deleted_with_its_layers(cluster: Cluster) -> None:
     image, worker = push(cluster, "shop/web", runnable(layer(("own", b"stored")))), cluster.host("w1")
     assert run(cluster, image, "cat /own", "w1", "") == "stored"
     assert "pyswarm.invalid/shop/web" in images_of(worker)
@@ -196,7 +196,7 @@ def test_07_image_of_the_cluster_runs_and_is_deleted_with_its_layers(cluster: Cl
     wait_for("the node deletes the layer", is_deleted, timeout=150)
 
 
-def test_07_native_leader_fills_the_cache_for_both_kinds_of_node(cluster: Cluster, registry: RegistryFiles) -> None:
+def test_native_leader_fills_the_cache_for_both_kinds_of_node(cluster: Cluster, registry: RegistryFiles) -> None:
     check = {"Test": ["CMD", "touch", "/checked"], "Interval": 10**8}
     digest = registry.add("cached:1", BUSYBOX, HELLO, compression="zstd", Healthcheck=check)["digest"]
     image, script = f"{ADDRESS}/cached:1@{digest}", "until [ -e /checked ]; do sleep 0.1; done; cat /hello"

@@ -43,7 +43,7 @@ def has_failed(cluster: Cluster, service: str) -> bool:
 
 
 @pytest.mark.nightly
-def test_09_task_runs_once_and_leaves_nothing_whichever_step_the_kill_precedes(two: Cluster) -> None:
+def test_task_runs_once_and_leaves_nothing_whichever_step_the_kill_precedes(two: Cluster) -> None:
     host, steps = two.host("w1"), []
     last_step = host.path(dying_daemon.LAST_STEP)
 
@@ -82,7 +82,7 @@ def test_09_task_runs_once_and_leaves_nothing_whichever_step_the_kill_precedes(t
 
 
 @pytest.mark.nightly
-def test_09_output_and_exit_code_from_the_time_without_a_daemon_are_kept(two: Cluster) -> None:
+def test_output_and_exit_code_from_the_time_without_a_daemon_are_kept(two: Cluster) -> None:
     host = two.host("w1")
     create(two, "late", "echo one; until [ -e /shared/go ]; do sleep 0.1; done; echo two; exit 3", *ON_WORKER, SHARED)
     two.wait_running("late", 1)
@@ -95,7 +95,7 @@ def test_09_output_and_exit_code_from_the_time_without_a_daemon_are_kept(two: Cl
     remove(two, "late")
 
 
-def test_09_container_serves_through_a_restart_and_its_health_is_checked_again(two: Cluster) -> None:
+def test_container_serves_through_a_restart_and_its_health_is_checked_again(two: Cluster) -> None:
     host = two.host("w1")
     health = ("--health-cmd=! test -e /shared/ill", "--health-interval=200ms", "--health-start-period=1h")
     script = "echo served > /tmp/index.html; exec httpd -f -h /tmp"
@@ -112,7 +112,7 @@ def test_09_container_serves_through_a_restart_and_its_health_is_checked_again(t
 
 
 @pytest.mark.nightly
-def test_09_leave_removes_the_containers_and_keeps_the_volumes(two: Cluster) -> None:
+def test_leave_removes_the_containers_and_keeps_the_volumes(two: Cluster) -> None:
     host = two.host("w1")
     flags = ("--mount=source=kept,target=/data", "--stop-grace-period=0s")
     create(two, "writer", "echo data > /data/file; exec sleep 1000", *ON_WORKER, *flags)

@@ -267,7 +267,7 @@ def differences(ours: Any, theirs: Any, path: str = "") -> Iterator[str]:
         yield f"{path}: {ours}, but Docker has {theirs}"
 
 
-def test_05_configuration_equals_dockers(task: Task, dockers: tuple[dict[str, Any], str], tmp_path: Path) -> None:
+def test_configuration_equals_dockers(task: Task, dockers: tuple[dict[str, Any], str], tmp_path: Path) -> None:
     ours, theirs = meaning(bundle(tmp_path, task)), meaning(dockers[0])
     masked, dockers_masked = (set(config["linux"].pop("maskedPaths", ())) for config in (ours, theirs))
     assert {path for path in masked if not path.endswith(MASKED_BY_NEWER_ENGINES)} == dockers_masked
@@ -275,7 +275,9 @@ def test_05_configuration_equals_dockers(task: Task, dockers: tuple[dict[str, An
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
-def test_05_task_sees_the_same(task: Task, dockers: tuple[dict[str, Any], str], runtime: str, tmp_path: Path) -> None:
+def test_task_sees_the_same_as_with_docker(
+    task: Task, dockers: tuple[dict[str, Any], str], runtime: str, tmp_path: Path
+) -> None:
     bundle(tmp_path, task)
     done = run_bundle(tmp_path, runtime, task)
     assert "CapBnd" in done.stdout, done.stderr

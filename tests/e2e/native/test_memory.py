@@ -12,7 +12,7 @@ TASKS = 50
 MB = 10**6
 
 
-def test_03_idle_tasks_need_small_monitors_and_no_threads_of_the_daemon() -> None:
+def test_idle_tasks_need_small_monitors_and_no_threads_of_the_daemon() -> None:
     with new_hosts(1, 2, native=("m1", "w1")) as cluster:
         cluster.form(*SLOW_HEARTBEAT)
         cluster.pyswarm("m1", "network", "create", "back")

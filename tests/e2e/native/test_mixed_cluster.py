@@ -30,7 +30,7 @@ def explanation(cluster: Cluster, service: str) -> str:
     return " ".join(cluster.pyswarm("m1", "service", "explain", service, check=False).split())
 
 
-def test_15_task_goes_to_an_engine_or_explain_names_the_feature(hosts: Cluster) -> None:
+def test_task_goes_to_an_engine_or_explain_names_the_feature(hosts: Cluster) -> None:
     hosts.form(*SLOW_HEARTBEAT)
     assert "w1 native\n" in hosts.pyswarm("m1", "node", "ls", "--format", "{{.Hostname}} {{.EngineVersion}}")
     assert "native, with conmon" in hosts.pyswarm("w1", "check")
@@ -42,7 +42,7 @@ def test_15_task_goes_to_an_engine_or_explain_names_the_feature(hosts: Cluster) 
     hosts.wait_running("waiting", 1)
 
 
-def test_15_native_node_works_under_a_released_leader_and_ignores_no_option(hosts: Cluster, tmp_path: Path) -> None:
+def test_native_node_works_under_a_released_leader_and_ignores_no_option(hosts: Cluster, tmp_path: Path) -> None:
     hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "m1")
     hosts.form(*SLOW_HEARTBEAT)
     hosts.serve("web", 1, 8080, "m1", "--constraint=engine.labels.pyswarm.executor==native")
@@ -67,7 +67,7 @@ def restart(cluster: Cluster, name: str, *flags: str) -> None:
     wait_for("the daemon answers", cluster.api(name).is_up)
 
 
-def test_15_only_a_drained_node_changes_its_executor_and_no_task_starts_without_its_data() -> None:
+def test_only_a_drained_node_changes_its_executor_and_no_task_starts_without_its_data() -> None:
     with new_hosts(1, 1) as cluster:
         w1 = cluster.host("w1")
         cluster.form(*SLOW_HEARTBEAT)

@@ -90,7 +90,7 @@ def cluster() -> Iterator[Cluster]:
             yield cluster
 
 
-def test_11_names_and_virtual_ips_lead_to_the_tasks_of_all_nodes(cluster: Cluster) -> None:
+def test_names_and_virtual_ips_lead_to_the_tasks_of_all_nodes(cluster: Cluster) -> None:
     tasks = task_containers(cluster, "server", 3)
     for client in tasks:
         assert client.resolve("tasks.server.back") == addresses(cluster, "server", "back")
@@ -102,7 +102,7 @@ def test_11_names_and_virtual_ips_lead_to_the_tasks_of_all_nodes(cluster: Cluste
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("tcp", [False, True], ids=["UDP", "TCP"])
-def test_11_127_0_0_11_answers(cluster: Cluster, tcp: bool) -> None:
+def test_dns_at_dockers_address_resolves_tasks_and_outside_names(cluster: Cluster, tcp: bool) -> None:
     for client in task_containers(cluster, "server", 3):
         own, other = replies(client.python(ASK), [Question("tasks.server.front", tcp=tcp), Question("www.example")])
         assert set(own.values) == addresses(cluster, "server", "front")
@@ -110,7 +110,7 @@ def test_11_127_0_0_11_answers(cluster: Cluster, tcp: bool) -> None:
 
 
 @pytest.mark.nightly
-def test_11_routing_mesh_keeps_the_address_of_the_client(cluster: Cluster) -> None:
+def test_routing_mesh_keeps_the_address_of_the_client(cluster: Cluster) -> None:
     expected = {f"{name} {cluster.host('w3').address}" for name in NODES}
     for host in map(cluster.host, NODES):
         for udp in (False, True):
@@ -121,7 +121,7 @@ def test_11_routing_mesh_keeps_the_address_of_the_client(cluster: Cluster) -> No
 
 
 @pytest.mark.nightly
-def test_11_host_mode_ports_answer_all_clients(cluster: Cluster) -> None:
+def test_host_mode_ports_answer_all_clients(cluster: Cluster) -> None:
     for host in map(cluster.host, NATIVE):
         for udp in (False, True):
             assert from_outside(cluster, host.address, 8082, udp) == f"{host.name} {cluster.host('w3').address}"
@@ -134,7 +134,7 @@ def test_11_host_mode_ports_answer_all_clients(cluster: Cluster) -> None:
 
 
 @pytest.mark.nightly
-def test_11_host_mode_port_gets_a_free_number_and_is_reserved(cluster: Cluster) -> None:
+def test_host_mode_port_gets_a_free_number_and_is_reserved(cluster: Cluster) -> None:
     create(cluster, "any", "--constraint=node.hostname==w1", f"--publish=mode=host,target={ANSWER}", *SERVER)
     (task,), (status,) = task_containers(cluster, "any", 1), cluster.running("any")
     (port,) = status["Status"]["PortStatus"]["Ports"]
@@ -147,7 +147,7 @@ def test_11_host_mode_port_gets_a_free_number_and_is_reserved(cluster: Cluster) 
 
 
 @pytest.mark.nightly
-def test_11_tasks_reach_the_outside_with_the_address_of_their_node(cluster: Cluster) -> None:
+def test_tasks_reach_the_outside_with_the_address_of_their_node(cluster: Cluster) -> None:
     create(cluster, "on-host", GLOBAL, ON_NATIVE, "--network=host", *SLEEP)
     for service, count in (("server", 3), ("plain", 2), ("on-host", 2)):
         for task in task_containers(cluster, service, count):
@@ -157,7 +157,7 @@ def test_11_tasks_reach_the_outside_with_the_address_of_their_node(cluster: Clus
 
 
 @pytest.mark.nightly
-def test_11_internal_network_has_no_way_out_and_networks_are_isolated(cluster: Cluster) -> None:
+def test_internal_network_has_no_way_out_and_networks_are_isolated(cluster: Cluster) -> None:
     create(cluster, "closed", GLOBAL, "--network=inside", f"--publish=8083:{ANSWER}", *SERVER)
     closed, plain = task_containers(cluster, "closed", 3), task_containers(cluster, "plain", 2)
     servers = {(address, ANSWER) for name in ("back", "front") for address in addresses(cluster, "server", name)}
@@ -175,7 +175,7 @@ def test_11_internal_network_has_no_way_out_and_networks_are_isolated(cluster: C
 
 
 @pytest.mark.nightly
-def test_11_containers_of_an_engine_on_the_same_host_keep_working_and_are_isolated(cluster: Cluster) -> None:
+def test_containers_of_an_engine_on_the_same_host_keep_working_and_are_isolated(cluster: Cluster) -> None:
     host = cluster.host("w2")
     host.run("iptables", "-P", "FORWARD", "DROP")  # as after an engine has turned on forwarding
     host.run("docker", "network", "create", "local")
@@ -190,7 +190,7 @@ def test_11_containers_of_an_engine_on_the_same_host_keep_working_and_are_isolat
 
 
 @pytest.mark.nightly
-def test_11_dns_server_in_the_own_network_is_asked(cluster: Cluster) -> None:
+def test_dns_server_in_the_own_network_is_asked(cluster: Cluster) -> None:
     server = task_containers(cluster, "server", 3)[0]
     (address,) = server.resolve(f"{server.id}.front")
     create(cluster, "asks", GLOBAL, ON_NATIVE, "--network=front", f"--dns={address}", *SLEEP)
@@ -204,7 +204,7 @@ def test_11_dns_server_in_the_own_network_is_asked(cluster: Cluster) -> None:
 
 
 @pytest.mark.nightly
-def test_11_encrypted_network_hides_its_packets(cluster: Cluster) -> None:
+def test_encrypted_network_hides_its_packets(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "network", "create", "--opt=encrypted", "secret")
     create(cluster, "hidden", GLOBAL, "--network=secret", *SERVER)
     with captured(cluster.host("w1")) as capture:
@@ -219,7 +219,7 @@ def test_11_encrypted_network_hides_its_packets(cluster: Cluster) -> None:
 
 
 @pytest.mark.nightly
-def test_11_route_reaches_a_task_through_routers_on_both_kinds_of_node(cluster: Cluster) -> None:
+def test_route_reaches_a_task_through_routers_on_both_kinds_of_node(cluster: Cluster) -> None:
     create_backend(cluster, "web", "--route=host=shop.test,port=80", "--constraint=node.hostname==w1")
     cluster.pyswarm("m1", "router", "update", "--replicas=3")
     assert len({task["NodeID"] for task in cluster.wait_running(ROUTER_NAME, 3)}) == 3
@@ -230,7 +230,7 @@ def test_11_route_reaches_a_task_through_routers_on_both_kinds_of_node(cluster: 
 
 
 @pytest.mark.nightly
-def test_11_connections_and_ports_outlive_the_daemon_and_a_flushed_firewall(cluster: Cluster) -> None:
+def test_connections_and_ports_outlive_the_daemon_and_a_flushed_firewall(cluster: Cluster) -> None:
     host, outside = cluster.host("w1"), (cluster.host("w3").address, OUTSIDE_PORT)
     client, plain = task_containers(cluster, "server", 3)[1], task_containers(cluster, "plain", 2)[0]
 
@@ -256,7 +256,7 @@ def test_11_connections_and_ports_outlive_the_daemon_and_a_flushed_firewall(clus
 
 
 @pytest.mark.nightly
-def test_11_leaving_node_removes_its_links_and_rules(cluster: Cluster) -> None:
+def test_leaving_node_removes_its_links_and_rules(cluster: Cluster) -> None:
     for name in NATIVE:
         cluster.pyswarm(name, "leave")
         state = cluster.host(name).run("sh", "-c", "ip -brief link; nft list ruleset; iptables -S; ip6tables -S")

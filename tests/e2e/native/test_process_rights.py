@@ -23,7 +23,7 @@ FLAGS = (
 )
 
 
-def test_05_main_process_hook_health_check_and_exec_are_confined_as_with_docker() -> None:
+def test_main_process_hook_health_check_and_exec_are_confined_as_with_docker() -> None:
     with new_hosts(1, 1, native=("w1",)) as cluster:
         cluster.form(*SLOW_HEARTBEAT)
         cluster.pyswarm("m1", "secret", "create", "word", "-", input=b"hidden\n")

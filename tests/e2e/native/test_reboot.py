@@ -41,7 +41,7 @@ def remove(cluster: Cluster, name: str) -> None:
 
 
 @pytest.mark.parametrize("has_daemon", [True, False])
-def test_10_task_with_a_killed_monitor_fails_and_is_replaced(one: Cluster, has_daemon: bool) -> None:
+def test_task_with_a_killed_monitor_fails_and_is_replaced(one: Cluster, has_daemon: bool) -> None:
     name = f"watched-{has_daemon}".lower()
     start_counting(one, name)
     if not has_daemon:
@@ -58,7 +58,7 @@ def test_10_task_with_a_killed_monitor_fails_and_is_replaced(one: Cluster, has_d
 
 
 @pytest.mark.parametrize("lost", ["", "state.json", "*.json"])
-def test_10_task_fails_with_the_reason_after_a_power_loss(one: Cluster, lost: str) -> None:
+def test_task_fails_with_the_reason_after_a_power_loss(one: Cluster, lost: str) -> None:
     """`lost` are the files that had not reached the disk."""
     host, name = one.host("m1"), f"counter{len(lost)}"
     start_counting(one, name)

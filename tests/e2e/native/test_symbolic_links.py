@@ -74,13 +74,13 @@ def run(node: Cluster, name: str, links: dict[str, str], *flags: str) -> tuple[s
 
 @pytest.mark.parametrize("start", ["", "../" * 12 + ".."], ids=["absolute", "relative"])
 @pytest.mark.parametrize("case", CASES)
-def test_08_links_stay_inside_the_root(node: Cluster, case: str, start: str) -> None:
+def test_links_stay_inside_the_root(node: Cluster, case: str, start: str) -> None:
     links, flags = CASES[case]
     targets = {name: f"{start}{OUTSIDE}/{target}" for name, target in links.items()}
     assert run(node, f"{case}-{len(start)}", targets, *flags) == ("complete", 0, "")
 
 
 @pytest.mark.parametrize(("file", "flag"), [("passwd", "user"), ("group", "group")])
-def test_08_users_are_not_read_from_the_host(node: Cluster, file: str, flag: str) -> None:
+def test_users_are_not_read_from_the_host(node: Cluster, file: str, flag: str) -> None:
     _, _, error = run(node, file, {f"etc/{file}": f"{OUTSIDE}/{file}"}, f"--{flag}={MARK}")
     assert f"the image has no {flag} {MARK}" in error

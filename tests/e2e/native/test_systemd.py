@@ -57,7 +57,7 @@ def machine(tmp_path: Path) -> Iterator[DebianMachine]:
         machine.poweroff()
 
 
-def test_10_containers_outlive_the_unit_and_get_their_stop_signal_at_a_shutdown(machine: DebianMachine) -> None:
+def test_containers_outlive_the_unit_and_get_their_stop_signal_at_a_shutdown(machine: DebianMachine) -> None:
     def pyswarm(*arguments: str) -> str:
         return machine.run("/usr/local/bin/pyswarm", *arguments, check=False).stdout
 

@@ -52,7 +52,7 @@ def outcomes(cluster: Cluster, name: str) -> list[Any]:
     ],
     ids=["success", "failure", "signal", "priority", "inheritance", "oom", "unhealthy", "check_timeout"],
 )
-def test_12_task_ends_by_itself(mixed: Cluster, name: str, script: str, flags: tuple[str, ...], expected: Any) -> None:
+def test_task_ends_by_itself(mixed: Cluster, name: str, script: str, flags: tuple[str, ...], expected: Any) -> None:
     create(mixed, name, script, *ON_BOTH, *flags)
     assert outcomes(mixed, name) == [expected] * 2
 
@@ -68,14 +68,14 @@ def test_12_task_ends_by_itself(mixed: Cluster, name: str, script: str, flags: t
     ],
     ids=["default_signal", "own_signal", "real_time_signal", "grace_period", "init"],
 )
-def test_12_task_is_stopped(mixed: Cluster, name: str, script: str, flags: tuple[str, ...], code: int) -> None:
+def test_task_is_stopped(mixed: Cluster, name: str, script: str, flags: tuple[str, ...], code: int) -> None:
     create(mixed, name, script, *ON_BOTH, *flags)
     wait_for("both have set their traps", lambda: mixed.pyswarm("m1", "service", "logs", name).count("ready") == 2)
     mixed.pyswarm("m1", "service", "update", "--detach", "--constraint-add=node.hostname==none", name)
     assert outcomes(mixed, name) == [("shutdown", code, "")] * 2
 
 
-def test_12_task_runs_only_once_it_is_healthy_and_fails_when_it_no_longer_is(mixed: Cluster, name: str) -> None:
+def test_task_runs_only_once_it_is_healthy_and_fails_when_it_no_longer_is(mixed: Cluster, name: str) -> None:
     flags = ("--health-cmd=test -e /shared/well", "--health-start-period=1h", *QUICK)
     create(mixed, name, IDLE, *ON_BOTH, *flags, "--mount=type=bind,source=/srv/host,target=/shared")
     wait_for("both have started", lambda: mixed.pyswarm("m1", "service", "logs", name).count("ready") == 2)
@@ -88,7 +88,7 @@ def test_12_task_runs_only_once_it_is_healthy_and_fails_when_it_no_longer_is(mix
     assert outcomes(mixed, name) == [("failed", 137, UNHEALTHY + "ended with exit code 1")] * 2
 
 
-def test_12_each_task_gets_its_own_seccomp_filter_after_others_were_compiled(mixed: Cluster, name: str) -> None:
+def test_each_task_gets_its_own_seccomp_filter_after_others_were_compiled(mixed: Cluster, name: str) -> None:
     """The default filter allows `unshare` only with CAP_SYS_ADMIN."""
     create(mixed, name, "unshare -U true", *ON_BOTH)
     for number, change in enumerate(("--force", "--cap-add=SYS_ADMIN", "--force", "--cap-drop=SYS_ADMIN", ""), 1):
@@ -99,7 +99,7 @@ def test_12_each_task_gets_its_own_seccomp_filter_after_others_were_compiled(mix
 
 
 @pytest.mark.parametrize(("command", "code"), [("missing", 127), ("/missing", 127), ("/etc/hosts", 126)])
-def test_12_wrong_command_fails_the_start(mixed: Cluster, name: str, command: str, code: int) -> None:
+def test_wrong_command_fails_the_start(mixed: Cluster, name: str, command: str, code: int) -> None:
     mixed.pyswarm("m1", "service", "create", "--detach", f"--name={name}", *ON_BOTH, "busybox", command)
     for state, exit_code, error in outcomes(mixed, name):
         assert (state, exit_code) == ("failed", code), error

@@ -40,7 +40,7 @@ def is_paused(host: Host) -> bool:
     return any(path.read_text() == "FROZEN\n" for path in groups.glob("*/freezer.state"))
 
 
-def test_14_ten_tasks_on_one_empty_volume_each_see_the_complete_copy(cluster: Cluster) -> None:
+def test_ten_tasks_on_one_empty_volume_each_see_the_complete_copy(cluster: Cluster) -> None:
     files = (member(f"data/{number}", tarfile.REGTYPE, uid=7, gid=8, mode=0o4640) for number in range(500))
     image = push(cluster, "filled", build_of(BUSYBOX, layer(member("data", uid=7, gid=9, mode=0o750), *files)))
     script = "stat -c %u:%g:%a /data /data/* | sort | uniq -c | xargs"
@@ -50,7 +50,7 @@ def test_14_ten_tasks_on_one_empty_volume_each_see_the_complete_copy(cluster: Cl
     cluster.pyswarm("m1", "service", "rm", "shared")
 
 
-def test_14_unnamed_volumes_end_with_their_task(cluster: Cluster) -> None:
+def test_unnamed_volumes_end_with_their_task(cluster: Cluster) -> None:
     host, image = cluster.host("w1"), "docker.io/library/declared:latest"
     host.run(*host.image_program(), "import", "--change=VOLUME /etc", "-", image, input=BUSYBOX)
     flags = ("--name=unnamed", "--no-resolve-image", "--read-only", "--mount=target=/scratch", ON_W1, *QUICK)
@@ -60,7 +60,7 @@ def test_14_unnamed_volumes_end_with_their_task(cluster: Cluster) -> None:
     wait_for("both are deleted", lambda: not list(host.disk.glob("pyswarm/native/containers/*/volumes")))
 
 
-def test_14_options_and_subpaths_leave_no_mount(cluster: Cluster) -> None:
+def test_options_and_subpaths_leave_no_mount(cluster: Cluster) -> None:
     host = cluster.host("w1")
     host.path("/srv/host/bound/part").mkdir(parents=True)
     options = "volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/srv/host/bound"
@@ -72,7 +72,7 @@ def test_14_options_and_subpaths_leave_no_mount(cluster: Cluster) -> None:
     assert host.path("/srv/host/bound/part/file").exists()
 
 
-def test_14_files_of_a_project_are_copied_and_fill_a_volume(cluster: Cluster, tmp_path: Path) -> None:
+def test_files_of_a_project_are_copied_and_fill_a_volume(cluster: Cluster, tmp_path: Path) -> None:
     for name in ("html", "data"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "file").write_text(f"{name}\n")
@@ -91,7 +91,7 @@ def test_14_files_of_a_project_are_copied_and_fill_a_volume(cluster: Cluster, tm
     cluster.pyswarm("m1", "stack", "rm", "site")
 
 
-def test_14_volume_moves_between_both_kinds_of_node(cluster: Cluster) -> None:
+def test_volume_moves_between_both_kinds_of_node(cluster: Cluster) -> None:
     create(cluster, "moving", "sleep 999", "--mount=source=moving,target=/data", *QUICK)
     first = node_of(cluster, "moving")
     fill(data_folder(cluster.host(first), "moving"))
@@ -110,7 +110,7 @@ def test_14_volume_moves_between_both_kinds_of_node(cluster: Cluster) -> None:
     wait_for("the data is deleted", lambda: not any(data_folder(host, "moving").exists() for host in cluster.hosts))
 
 
-def test_14_backup_pauses_the_task_which_also_resumes_if_the_daemon_is_killed(cluster: Cluster, tmp_path: Path) -> None:
+def test_backup_pauses_the_task_which_also_resumes_if_the_daemon_is_killed(cluster: Cluster, tmp_path: Path) -> None:
     host = cluster.host("w1")
     cluster.pyswarm("m1", "secret", "create", "keys", "-", input=CREDENTIALS)
     cluster.pyswarm("m1", "volume", "target", "create", "offsite", str(tmp_path), "--secret", "keys")

@@ -30,7 +30,7 @@ def deploy_first_example(laptop, engine, folder, address):
     wait_for("the page is served", lambda: fetch(address, 8080) == page)
 
 
-def test_01_first_example_runs_and_outlives_a_restart_of_the_unit(machines, laptop, engine, tmp_path):
+def test_first_example_runs_and_outlives_a_restart_of_the_unit(machines, laptop, engine, tmp_path):
     m1, w1 = (machines.new(name, has_engine=False, offers=PROGRAMS) for name in ("m1", "w1"))
     laptop.pyswarm("init", "--ssh", "root@m1", "--executor", "native", *SLOW_HEARTBEAT)
     # The package starts the daemon at once, with the default executor.
@@ -56,7 +56,7 @@ def test_01_first_example_runs_and_outlives_a_restart_of_the_unit(machines, lapt
     assert w1.run("ls", "/var/lib/pyswarm").stdout == "native\n"
 
 
-def test_01_debian_13_with_its_own_podman_conmon_and_runtimes(machines, laptop, engine, tmp_path):
+def test_services_run_on_debian_13_with_its_own_podman_conmon_and_runtimes(machines, laptop, engine, tmp_path):
     m1 = machines.new("m1", has_engine=False, offers=PROGRAMS, debian_13=True)
     laptop.pyswarm("init", "--ssh", "root@m1", "--executor", "native", *SLOW_HEARTBEAT)
     assert m1.run("podman", "--version").stdout.startswith("podman version 5.")

@@ -26,7 +26,7 @@ def laptop(tmp_path):
 
 
 @pytest.mark.parametrize(("forwarding", "program"), [("no", "sshd"), ("yes", "pyswarm")])
-def test_01_member_of_the_group_deploys_with_one_login_and_others_are_refused(laptop, tmp_path, forwarding, program):
+def test_member_of_the_group_deploys_with_one_login_and_others_are_refused(laptop, tmp_path, forwarding, program):
     with new_hosts(managers=1, workers=0) as cluster:
         host = cluster.host("m1")
         daemon = host.command(PYSWARM, "daemon", "--socket-group", GROUP)
@@ -47,7 +47,7 @@ def test_01_member_of_the_group_deploys_with_one_login_and_others_are_refused(la
                 end(running)
 
 
-def test_02_context_uses_another_manager_and_ctrl_c_leaves_no_ssh_process(laptop, tmp_path):
+def test_context_uses_another_manager_and_ctrl_c_leaves_no_ssh_process(laptop, tmp_path):
     with new_hosts(managers=3, workers=0) as cluster, ExitStack() as stack:
         cluster.form(*SLOW_HEARTBEAT)
         servers = [stack.enter_context(laptop.sshd(host)) for host in cluster.hosts]

@@ -43,7 +43,7 @@ def command_lines():
         thread.join()
 
 
-def test_03_hosts_become_nodes_once_and_no_token_is_in_a_command_line(machines, laptop):
+def test_hosts_become_nodes_once_and_no_token_is_in_a_command_line(machines, laptop):
     m1, m2 = machines.new("m1", has_engine=False), machines.new("m2")
     m1.run("sh", "-c", "ip link add eth1 type bridge; ip address add 192.0.2.9/24 dev eth1; ip link set eth1 up")
     (m1.disk / "srv/wheels").rename(m1.disk / "srv/later")
@@ -82,7 +82,7 @@ def test_03_hosts_become_nodes_once_and_no_token_is_in_a_command_line(machines, 
     assert laptop.pyswarm("context", "ls", "-q").stdout == "default\nm1\n"
 
 
-async def test_03_package_and_sudo_with_a_password_and_refused_hosts(machines, laptop):
+async def test_package_is_installed_with_a_sudo_password_and_unsuitable_hosts_are_refused(machines, laptop):
     package = str(build_package())
     m1, w1 = machines.new("m1"), machines.new("w1")
     m1.run("sh", "-c", "echo 'vagrant ALL=(ALL) ALL' >/etc/sudoers.d/vagrant")

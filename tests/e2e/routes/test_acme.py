@@ -73,7 +73,7 @@ def load_balancer(node: Host, before_validation: Callable[[], None]) -> Iterator
             server.shutdown()
 
 
-def test_14_pebble_validates_through_each_host_and_all_serve_the_one_certificate(cluster):
+def test_pebble_validates_through_each_host_and_all_serve_the_one_certificate(cluster):
     with authority(cluster) as pebble:
         for count, host in enumerate(cluster.hosts, 1):
             name = f"{host.name}.example.com"
@@ -84,7 +84,7 @@ def test_14_pebble_validates_through_each_host_and_all_serve_the_one_certificate
 
 
 @pytest.mark.nightly
-def test_14_a_new_leader_finishes_the_order_behind_a_load_balancer(cluster):
+def test_a_new_leader_finishes_the_order_behind_a_load_balancer(cluster):
     leader, once = cluster.host(cluster.leader()), threading.Lock()
     others = [host for host in cluster.hosts if host.name != leader.name]
 
@@ -103,7 +103,7 @@ def test_14_a_new_leader_finishes_the_order_behind_a_load_balancer(cluster):
 
 
 @pytest.mark.nightly
-def test_15_a_short_lived_certificate_is_renewed_under_load_and_outlasts_a_failed_renewal(cluster):
+def test_a_short_lived_certificate_is_renewed_under_load_and_outlasts_a_failed_renewal(cluster):
     name, node, done = "short.example.com", cluster.host("w1"), threading.Event()
 
     def load(host: Host) -> list[tuple[int, str]]:
@@ -133,7 +133,7 @@ def test_15_a_short_lived_certificate_is_renewed_under_load_and_outlasts_a_faile
 
 
 @pytest.mark.nightly
-def test_15_wrong_dns_causes_no_order_and_explain_names_the_cause(cluster):
+def test_wrong_dns_causes_no_order_and_explain_names_the_cause(cluster):
     name, cause = "wrong.example.com", f"the A record of wrong.example.com is {MACHINE}"
     with authority(cluster) as pebble:
         pebble.point(name, MACHINE)
@@ -146,7 +146,7 @@ def test_15_wrong_dns_causes_no_order_and_explain_names_the_cause(cluster):
 
 
 @pytest.mark.nightly
-def test_15_a_new_leader_keeps_the_backoff_after_a_failed_validation(cluster):
+def test_a_new_leader_keeps_the_backoff_after_a_failed_validation(cluster):
     def attempts(manager: str) -> tuple[int, str]:
         certificate = cluster.api(manager).get(f"/pyswarm/certificates/{name}")
         return certificate["Failures"], certificate["NextAttempt"]
@@ -169,7 +169,7 @@ def test_15_a_new_leader_keeps_the_backoff_after_a_failed_validation(cluster):
 
 
 @pytest.mark.nightly
-def test_16_a_wildcard_is_validated_by_a_job_also_if_the_leader_dies_with_the_job(cluster):
+def test_a_wildcard_is_validated_by_a_job_also_if_the_leader_dies_with_the_job(cluster):
     def jobs(manager: str) -> list[str]:
         names = [service["Spec"]["Name"] for service in cluster.api(manager).get("/services")]
         return [name for name in names if name.startswith("pyswarm-acme-")]

@@ -81,7 +81,7 @@ def shop(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 
 @pytest.mark.nightly
-def test_19_canary_gets_its_share_of_routes_and_nothing_of_published_ports(shop: Shop) -> None:
+def test_canary_gets_its_share_of_routes_and_nothing_of_published_ports(shop: Shop) -> None:
     old = shop.tasks()
     shop.start({"steps": [10], "promote": "manual"}, "share")
     versions = shop.versions(URL, 1000)
@@ -98,7 +98,7 @@ def test_19_canary_gets_its_share_of_routes_and_nothing_of_published_ports(shop:
     assert (shop.tasks(), shop.tasks(is_canary=True)) == (old, set())
 
 
-def test_19_canary_that_responds_with_500_is_rolled_back(shop: Shop) -> None:
+def test_canary_that_responds_with_500_is_rolled_back(shop: Shop) -> None:
     old = shop.tasks()
     with route_load("shop.test", shop.addresses) as load:
         code, output = shop.deploy({"steps": [10, 50], "interval": "1h"}, version="bad", status=500)
@@ -109,7 +109,7 @@ def test_19_canary_that_responds_with_500_is_rolled_back(shop: Shop) -> None:
 
 
 @pytest.mark.nightly
-def test_19_canary_that_drops_its_connections_is_rolled_back(shop: Shop) -> None:
+def test_canary_that_drops_its_connections_is_rolled_back(shop: Shop) -> None:
     old = shop.tasks()
     with route_load("shop.test", shop.addresses) as load:
         code, output = shop.deploy({"steps": [50], "interval": "1h"}, version="drops", drop=1)
@@ -121,7 +121,7 @@ def test_19_canary_that_drops_its_connections_is_rolled_back(shop: Shop) -> None
 
 
 @pytest.mark.nightly
-def test_19_canary_that_hangs_is_rolled_back(shop: Shop) -> None:
+def test_canary_that_hangs_is_rolled_back(shop: Shop) -> None:
     old = shop.tasks()
     impatient = curl_command(f"{shop.addresses[0]}:", f"{URL}?[1-50]", "--max-time", "3", "--parallel")
     with ThreadPoolExecutor(1) as threads:
@@ -135,7 +135,7 @@ def test_19_canary_that_hangs_is_rolled_back(shop: Shop) -> None:
 
 
 @pytest.mark.nightly
-def test_19_blue_green_switches_all_requests_at_service_promote(shop: Shop) -> None:
+def test_blue_green_switches_all_requests_at_service_promote(shop: Shop) -> None:
     old = shop.tasks()
     with route_load("shop.test", shop.addresses, slowest=2) as load:
         shop.start({"steps": [0], "promote": "manual"}, "green")
@@ -152,7 +152,7 @@ def test_19_blue_green_switches_all_requests_at_service_promote(shop: Shop) -> N
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("status", [500, 200])
-def test_19_blue_green_keeps_the_old_tasks_until_the_new_ones_have_passed(shop: Shop, status: int) -> None:
+def test_blue_green_keeps_the_old_tasks_until_the_new_ones_have_passed(shop: Shop, status: int) -> None:
     old = shop.tasks()
     with route_load("shop.test", shop.addresses) as load:
         code, output = shop.deploy({"steps": [0, 100], "interval": "10s"}, version="blue", status=status)
@@ -164,7 +164,7 @@ def test_19_blue_green_keeps_the_old_tasks_until_the_new_ones_have_passed(shop: 
 
 
 @pytest.mark.nightly
-def test_19_second_deployment_replaces_the_canary_and_a_drain_moves_it(shop: Shop) -> None:
+def test_second_deployment_replaces_the_canary_and_a_drain_moves_it(shop: Shop) -> None:
     cluster, (before,) = shop.cluster, shop.versions(URL, 1)
     with ThreadPoolExecutor(1) as threads, route_load("shop.test", shop.addresses, slowest=2) as load:
         replaced = threads.submit(shop.deploy, MANUAL, version="one")
@@ -186,7 +186,7 @@ def test_19_second_deployment_replaces_the_canary_and_a_drain_moves_it(shop: Sho
 
 
 @pytest.mark.nightly
-def test_19_volume_for_one_writer_is_refused_before_any_change(shop: Shop) -> None:
+def test_volume_for_one_writer_is_refused_before_any_change(shop: Shop) -> None:
     before = shop.service()
     code, output = shop.deploy(STEPS, volume=True, version="writer")
     assert (code, shop.service()) == (1, before)
@@ -203,7 +203,7 @@ def dashboard(shop: Shop) -> Iterator[str]:
 
 
 @pytest.mark.nightly
-async def test_19_buttons_of_the_dashboard_roll_back_and_promote(shop: Shop, dashboard: str) -> None:
+async def test_buttons_of_the_dashboard_roll_back_and_promote(shop: Shop, dashboard: str) -> None:
     (before,) = shop.versions(URL, 1)
     async with start_browser() as browser, visit(browser) as tab:
         await tab.page.goto(dashboard)
@@ -222,7 +222,7 @@ async def test_19_buttons_of_the_dashboard_roll_back_and_promote(shop: Shop, das
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("shop", [(3, 0)], indirect=True, ids=["three managers"])
-def test_19_good_canary_waits_for_requests_and_is_promoted_across_a_change_of_the_leader(shop: Shop) -> None:
+def test_good_canary_waits_for_requests_and_is_promoted_across_a_change_of_the_leader(shop: Shop) -> None:
     cluster, old = shop.cluster, shop.tasks()
     with ThreadPoolExecutor(1) as threads:
         deployment = threads.submit(shop.deploy, STEPS, on=cluster.follower(), version="good")

@@ -84,7 +84,7 @@ def leaf_for(cluster: Cluster, name: str) -> bytes:
     return output[output.index(ssl.PEM_HEADER) : output.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER) + 1].encode()
 
 
-def test_16_each_name_verifies_only_with_its_root(cluster: Cluster, folder: Path) -> None:
+def test_each_name_verifies_only_with_its_root(cluster: Cluster, folder: Path) -> None:
     node = cluster.host("w1")
     assert curl(node, f"https://{OWN_HOST}/", ca=folder / "own.pem").json["service"] == "shop_web"
     assert "issuer" in curl(node, f"https://{OWN_HOST}/", ca=folder / "internal.pem").error
@@ -93,7 +93,7 @@ def test_16_each_name_verifies_only_with_its_root(cluster: Cluster, folder: Path
 
 
 @pytest.mark.programs("certutil")
-async def test_16_browser_accepts_the_names_once_it_trusts_the_roots(
+async def test_browser_accepts_the_names_once_it_trusts_the_roots(
     cluster: Cluster, folder: Path, tmp_path: Path
 ) -> None:
     flags = ("--no-proxy-server", f"--host-resolver-rules=MAP * {cluster.host('w1').address}")
@@ -116,7 +116,7 @@ def trust(home: Path, *roots: Path) -> None:
         subprocess.run(["certutil", "-d", f"sql:{store}", "-A", "-t", "C,,", "-n", root.stem, "-i", root], check=True)
 
 
-def test_16_wrong_key_changes_nothing_and_new_certificates_restart_nothing(cluster: Cluster, folder: Path) -> None:
+def test_wrong_key_changes_nothing_and_new_certificates_restart_nothing(cluster: Cluster, folder: Path) -> None:
     def state() -> object:
         return cluster.api("m1").get("/secrets"), cluster.api("m1").get("/services/shop_web")["Version"]
 
@@ -135,7 +135,7 @@ def test_16_wrong_key_changes_nothing_and_new_certificates_restart_nothing(clust
 
 
 @pytest.mark.parametrize("host", ["shop.test", "taken.apps.internal"])
-def test_16_host_of_another_stack_is_refused(cluster: Cluster, folder: Path, tmp_path: Path, host: str) -> None:
+def test_host_of_another_stack_is_refused(cluster: Cluster, folder: Path, tmp_path: Path, host: str) -> None:
     web = compose_backend({"host": host, "path": "/other", "port": 80})
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web}}))
     flags = ("--resolve-image=never", "-c", str(tmp_path / "compose.yml"))
@@ -146,7 +146,7 @@ def test_16_host_of_another_stack_is_refused(cluster: Cluster, folder: Path, tmp
     assert response.json["service"] == "shop_web"
 
 
-def test_16_no_private_key_is_in_a_response_of_the_api(cluster: Cluster, folder: Path) -> None:
+def test_no_private_key_is_in_a_response_of_the_api(cluster: Cluster, folder: Path) -> None:
     api = cluster.api("m1")
     paths = ("/pyswarm/router", "/pyswarm/routes", "/pyswarm/certificates", "/secrets", "/services", "/tasks", "/nodes")
     text = json.dumps([api.get(path) for path in (*paths, "/swarm", "/info")])
@@ -157,7 +157,7 @@ def test_16_no_private_key_is_in_a_response_of_the_api(cluster: Cluster, folder:
     assert [start for start in in_base64 if start in text] == []
 
 
-def test_16_no_private_key_is_in_a_log_or_in_a_file_that_users_can_read(cluster: Cluster, folder: Path) -> None:
+def test_no_private_key_is_in_a_log_or_in_a_file_that_users_can_read(cluster: Cluster, folder: Path) -> None:
     assert b"PRIVATE KEY" not in cluster.host("m1").run("sh", "-c", "pyswarm service logs pyswarm-router 2>&1").stdout
     grep = ("grep", "-rls", "-D", "skip", "/var/lib/pyswarm", "/run", "/var/log")
     any_key = "--regexp=BEGIN [A-Z ]*PRIVATE KEY"
@@ -173,7 +173,7 @@ def test_16_no_private_key_is_in_a_log_or_in_a_file_that_users_can_read(cluster:
         assert [log for log in logs if b"PRIVATE KEY" in log.read_bytes()] == []
 
 
-def test_16_backup_restores_certificates_and_keys(cluster: Cluster, folder: Path, pebble: Pebble) -> None:
+def test_backup_restores_certificates_and_keys(cluster: Cluster, folder: Path, pebble: Pebble) -> None:
     flags, passphrase = ("--passphrase-file", "-", str(folder / "backup")), b"a long enough passphrase\n"
     leaves = {name: leaf_for(cluster, name) for name in ("shop.test", ACME_HOST, OWN_HOST)}
     cluster.pyswarm("m1", "backup", *flags, input=passphrase)

@@ -18,7 +18,7 @@ HOST = "shop.example.com"
 COMPOSE = f"services:\n  web:\n    build: .\n    x-routes: [{{host: {HOST}, port: 80}}]\n"
 
 
-def test_04_folder_answers_over_https_on_all_hosts_after_one_command(tmp_path: Path) -> None:
+def test_folder_answers_over_https_on_all_hosts_after_one_command(tmp_path: Path) -> None:
     laptop, project = Laptop(tmp_path), shutil.copytree(EXAMPLES / "hello", tmp_path / "project")
     (project / "compose.yml").write_text(COMPOSE)
     with new_hosts(managers=3, workers=2, on_disk=True) as cluster:

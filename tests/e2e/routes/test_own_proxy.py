@@ -47,7 +47,7 @@ def names(cluster: Cluster) -> list[str]:
     )
 
 
-def test_20_route_is_refused_beside_a_proxy_and_then_works_behind_it(tmp_path: Path) -> None:
+def test_route_is_refused_beside_a_proxy_and_then_works_behind_it(tmp_path: Path) -> None:
     with new_hosts(1, 1) as cluster:
         cluster.form()
         create_front(cluster)

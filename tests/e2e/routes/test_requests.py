@@ -57,7 +57,7 @@ def root(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder / "root.pem"
 
 
-def test_16_host_of_another_stack_is_refused(cluster: Cluster, root: Path, tmp_path: Path) -> None:
+def test_host_of_another_stack_is_refused(cluster: Cluster, root: Path, tmp_path: Path) -> None:
     for route in ({"host": "SHOP.test.", "path": "/blog"}, {"host": "www.shop.test"}, {"host": "*.shop.test"}):
         output = deploy(
             cluster, tmp_path, "blog", False, db=compose_backend(), web=compose_backend(route | {"port": 80})
@@ -68,7 +68,7 @@ def test_16_host_of_another_stack_is_refused(cluster: Cluster, root: Path, tmp_p
     assert curl(cluster.host("w1"), "https://shop.test/blog", ca=root).json["service"] == "shop_web"
 
 
-def test_18_tasks_see_the_address_of_the_client(cluster: Cluster, root: Path) -> None:
+def test_tasks_see_the_address_of_the_client(cluster: Cluster, root: Path) -> None:
     client = cluster.host("w2")
     for node in cluster.hosts[:-1]:
         forged = ("--header", "X-Forwarded-For: 192.0.2.1")
@@ -81,14 +81,14 @@ def test_18_tasks_see_the_address_of_the_client(cluster: Cluster, root: Path) ->
         assert grpc_client_address(node, root) == this_machine == str(cluster.lab.config.subnet[1])
 
 
-def test_18_http_and_www_redirect(cluster: Cluster, root: Path) -> None:
+def test_http_and_www_redirect(cluster: Cluster, root: Path) -> None:
     for node in cluster.hosts:
         for start in ("http://shop.test", "http://www.shop.test", "https://www.shop.test"):
             response = curl(node, f"{start}/a?b=c", ca=root)
             assert (response.status // 100, response.headers["location"]) == (3, "https://shop.test/a?b=c")
 
 
-def test_18_sticky_client_keeps_its_task_through_any_node(cluster: Cluster, root: Path) -> None:
+def test_sticky_client_keeps_its_task_through_any_node(cluster: Cluster, root: Path) -> None:
     cookies: dict[str, str] = {}
     for _ in range(100):
         response = curl(cluster.host("w1"), "https://shop.test/", ca=root)
@@ -121,7 +121,7 @@ def test_wrong_route_of_another_stack_costs_no_request(cluster: Cluster, root: P
     assert not load.failures
 
 
-def test_18_routes_work_while_all_managers_are_off(cluster: Cluster, root: Path) -> None:
+def test_routes_work_while_all_managers_are_off(cluster: Cluster, root: Path) -> None:
     cluster.wait_running(ROUTER_NAME, 5)
     for name in ("m1", "m2", "m3"):
         cluster.host(name).poweroff()

@@ -59,7 +59,7 @@ def test_router_stops_by_itself_and_leaves_no_files(cluster: Cluster) -> None:
     assert b"All workers exited" in cluster.host("m1").run("pyswarm", "service", "logs", ROUTER_NAME).stderr
 
 
-async def test_18_lost_manager_with_a_task_and_a_restarted_daemon_cost_no_request(cluster: Cluster) -> None:
+async def test_lost_manager_with_a_task_and_a_restarted_daemon_cost_no_request(cluster: Cluster) -> None:
     w1 = cluster.host("w1")
     cluster.wait_running("web", 2)
     cluster.wait_running(ROUTER_NAME, 2)

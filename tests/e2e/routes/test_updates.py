@@ -99,7 +99,7 @@ def curl_load(node: Host, root: Path, output: Path) -> Iterator[None]:
             process.terminate()
 
 
-async def test_17_update_and_route_changes_lose_no_request_and_keep_streams_open(
+async def test_update_and_route_changes_lose_no_request_and_keep_streams_open(
     cluster: Cluster, root: Path, tmp_path: Path
 ) -> None:
     w1, w2 = cluster.host("w1"), cluster.host("w2")
@@ -123,7 +123,7 @@ async def test_17_update_and_route_changes_lose_no_request_and_keep_streams_open
     assert task_ids(cluster, "web") == tasks
 
 
-def test_17_update_of_a_grpc_service_loses_no_call(cluster: Cluster, root: Path) -> None:
+def test_update_of_a_grpc_service_loses_no_call(cluster: Cluster, root: Path) -> None:
     command = ("service", "update", "--update-order=start-first", "--force", "chat")
     with grpc_channel(cluster.host("w2"), "grpc.test", root, HTTPS) as channel, ThreadPoolExecutor() as pool:
         call = channel.unary_unary("/test.Echo/Once")
@@ -135,7 +135,7 @@ def test_17_update_of_a_grpc_service_loses_no_call(cluster: Cluster, root: Path)
     assert len(responses) == 2
 
 
-def test_17_only_replica_moves_to_another_port_without_a_lost_request(cluster: Cluster) -> None:
+def test_only_replica_moves_to_another_port_without_a_lost_request(cluster: Cluster) -> None:
     orders = ("--update-order=start-first", "--rollback-order=start-first")
     create_backend(cluster, "one", "--route=host=one.test,port=80", *orders)
     moved = ("--env-add=PORT=81", "--label-add=pyswarm.route.1.port=81", "--health-cmd=nc 127.0.0.1 81 -e /bin/true")
@@ -149,7 +149,7 @@ def test_17_only_replica_moves_to_another_port_without_a_lost_request(cluster: C
     cluster.pyswarm("m1", "service", "rm", "one")
 
 
-def test_17_replaced_routers_and_a_drained_node_lose_no_request(cluster: Cluster) -> None:
+def test_replaced_routers_and_a_drained_node_lose_no_request(cluster: Cluster) -> None:
     with route_load("web.test", addresses(cluster), HTTPS, SLOWEST) as load:
         routers = task_ids(cluster, ROUTER_NAME)
         cluster.pyswarm("m1", "node", "update", "--availability=drain", "w1")
@@ -161,7 +161,7 @@ def test_17_replaced_routers_and_a_drained_node_lose_no_request(cluster: Cluster
     assert task_ids(cluster, ROUTER_NAME) != routers
 
 
-def test_17_update_through_a_restart_of_the_leader_loses_no_request(cluster: Cluster) -> None:
+def test_update_through_a_restart_of_the_leader_loses_no_request(cluster: Cluster) -> None:
     old = task_ids(cluster, "web")
     with route_load("web.test", addresses(cluster), HTTPS, SLOWEST) as load:
         update(cluster, "--detach", "--update-order=stop-first", "--env-add=version=last")
@@ -175,7 +175,7 @@ def test_17_update_through_a_restart_of_the_leader_loses_no_request(cluster: Clu
     assert not load.failures
 
 
-def test_17_routes_answer_through_the_other_nodes_after_a_power_cut(cluster: Cluster) -> None:
+def test_routes_answer_through_the_other_nodes_after_a_power_cut(cluster: Cluster) -> None:
     hostnames = {node["ID"]: name for name, node in cluster.nodes().items()}
     lost = max(hostnames[task["NodeID"]] for task in cluster.running("web"))
     assert lost != "m1"

@@ -102,7 +102,7 @@ def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Stack]:
     stack.run("pyswarm", "stack", "rm", "shop")
 
 
-def test_1_load_of_one_cpu_gets_four_tasks_until_down_after_has_passed(shop: Stack) -> None:
+def test_load_of_one_cpu_gets_four_tasks_until_down_after_has_passed(shop: Stack) -> None:
     down_after = 45
     shop.deploy(web=autoscaled(compose_cpu_server(PORT), "2-10", cpu=0.28, down_after=f"{down_after}s"))
     with cpu_load(shop.address, PORT, cpus=1):
@@ -123,7 +123,7 @@ def test_1_load_of_one_cpu_gets_four_tasks_until_down_after_has_passed(shop: Sta
     assert "-> 2: CPU 0" in history
 
 
-def test_2_deployments_and_rollbacks_keep_the_count_that_requests_have_caused(shop: Stack) -> None:
+def test_deployments_and_rollbacks_keep_the_count_that_requests_have_caused(shop: Stack) -> None:
     def web(image: str) -> dict[str, Any]:
         at_once = {"parallelism": 0, "monitor": "100ms"}
         labels = {"pyswarm.route.0.host": "shop.test", "pyswarm.route.0.port": "80"}
@@ -158,7 +158,7 @@ def test_2_deployments_and_rollbacks_keep_the_count_that_requests_have_caused(sh
     assert shop.replicas() == 6
 
 
-def test_3_neither_a_busy_start_nor_a_full_cluster_leads_to_the_maximum(shop: Stack) -> None:
+def test_neither_a_busy_start_nor_a_full_cluster_leads_to_the_maximum(shop: Stack) -> None:
     def starting(seconds: int) -> dict[str, Any]:
         return autoscaled(compose_cpu_server(PORT + 1, BUSY_START=seconds), "1-10", replicas=1, cpu=0.05)
 
@@ -184,7 +184,7 @@ def test_3_neither_a_busy_start_nor_a_full_cluster_leads_to_the_maximum(shop: St
     assert "insufficient resources" in explanation
 
 
-def test_4_idle_service_writes_nothing_and_stopped_service_stays_stopped(shop: Stack) -> None:
+def test_idle_service_writes_nothing_and_stopped_service_stays_stopped(shop: Stack) -> None:
     idle = {"image": "busybox", "command": ["sleep", "1000"], "stop_grace_period": "0s"}
     shop.deploy(web=autoscaled(idle, "2-10", cpu=0.5), idle=autoscaled(idle, "2-10", cpu=0.5, memory="100M"))
     shop.run("docker", "service", "scale", "--detach", "shop_web=0")
@@ -203,7 +203,7 @@ def test_4_idle_service_writes_nothing_and_stopped_service_stays_stopped(shop: S
     assert shop.replicas() == 3
 
 
-def test_4_frozen_worker_and_lost_leader_do_not_lower_the_count(shop: Stack) -> None:
+def test_frozen_worker_and_lost_leader_do_not_lower_the_count(shop: Stack) -> None:
     """The service starts at its maximum. So no failure can raise the count, which would rightly fall again later."""
     cluster, down_after = shop.cluster, 30
     shop.deploy(web=autoscaled(compose_cpu_server(PORT), "1-4", replicas=4, cpu=0.1, down_after=f"{down_after}s"))

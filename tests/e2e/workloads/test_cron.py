@@ -93,7 +93,7 @@ def leader_among(cluster: Cluster, names: list[str]) -> str:
     return wait_for("a leader", ignoring_errors(ask))
 
 
-def test_1_each_time_runs_once_while_leaders_fail(cluster: Cluster) -> None:
+def test_each_time_runs_once_while_leaders_fail(cluster: Cluster) -> None:
     for client in CLIENTS:
         create(cluster, client, client, f"*/{PERIOD} * * * * *")
     wait_for("the first runs", lambda: all(times(cluster, client) for client in CLIENTS))
@@ -119,7 +119,7 @@ def test_1_each_time_runs_once_while_leaders_fail(cluster: Cluster) -> None:
         assert {later - earlier for earlier, later in pairwise(found)} == {PERIOD}, status(cluster, client)
 
 
-def test_2_one_run_follows_a_loss_of_quorum_unless_its_deadline_has_passed(cluster: Cluster) -> None:
+def test_one_run_follows_a_loss_of_quorum_unless_its_deadline_has_passed(cluster: Cluster) -> None:
     create(cluster, "docker", "often", f"*/{PERIOD} * * * * *")
     wait_for("the first run", lambda: times(cluster, "often"))
     daily = f"{datetime.fromtimestamp(time.time() + 40, UTC):%S %M %H} * * *"
@@ -141,7 +141,7 @@ def test_2_one_run_follows_a_loss_of_quorum_unless_its_deadline_has_passed(clust
     assert "deadline of 10s" in run(cluster, "pyswarm", "service", "history", "strict")
 
 
-def test_3_runs_never_overlap_and_the_log_of_a_failure_stays(cluster: Cluster) -> None:
+def test_runs_never_overlap_and_the_log_of_a_failure_stays(cluster: Cluster) -> None:
     for client, overlap in zip(CLIENTS, ("skip", "replace"), strict=True):
         # The lines of overlapping runs would alternate.
         script = f"for i in $(seq 60); do echo $PYSWARM_SCHEDULED_AT >> {FOLDER}/{overlap}.alive; sleep 0.2; done"
@@ -163,7 +163,7 @@ def test_3_runs_never_overlap_and_the_log_of_a_failure_stays(cluster: Cluster) -
         assert "the first run fails" in run(cluster, client, "service", "logs", "flaky")
 
 
-def test_4_deployments_start_and_stop_nothing(cluster: Cluster, tmp_path: Path) -> None:
+def test_deployments_start_and_stop_nothing(cluster: Cluster, tmp_path: Path) -> None:
     def service(name: str, schedule: str, script: str, image: str) -> Any:
         deploy = {"mode": "replicated-job", "labels": {"pyswarm.cron": schedule}}
         deploy["placement"] = {"constraints": ["node.role==worker"]}

@@ -164,7 +164,7 @@ def check_port_forward(cluster: Cluster, pair: Pair) -> None:
     assert containers(cluster, pair.host, pair.main)[0].startswith(name)
 
 
-def test_1_pairs_from_compose_keys_talk_over_loopback(cluster: Cluster, tmp_path: Path) -> None:
+def test_pairs_from_compose_keys_talk_over_loopback(cluster: Cluster, tmp_path: Path) -> None:
     deploy(cluster, tmp_path, {"web": web(extra_hosts=["extra:10.9.8.7"]), "proxy": proxy()})
     found = on_each_host(cluster)
     check_connected(cluster, set(found.values()))
@@ -181,7 +181,7 @@ def test_1_pairs_from_compose_keys_talk_over_loopback(cluster: Cluster, tmp_path
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("first", ["web", "proxy"])
-def test_1_labels_work_with_docker_in_either_order(cluster: Cluster, tmp_path: Path, first: str) -> None:
+def test_labels_work_with_docker_in_either_order(cluster: Cluster, tmp_path: Path, first: str) -> None:
     labels = {"pyswarm.sidecar-of": "web", "pyswarm.sidecar-shares": "network"}
     services = {"web": web(), "proxy": service(PROXY, {"labels": labels})}
     deploy(cluster, tmp_path, {first: services[first]}, with_docker=True)
@@ -201,7 +201,7 @@ def explanation(cluster: Cluster, name: str) -> str:
 
 
 @pytest.mark.nightly
-def test_2_node_with_room_for_the_main_task_alone_gets_neither(cluster: Cluster, tmp_path: Path) -> None:
+def test_node_with_room_for_the_main_task_alone_gets_neither(cluster: Cluster, tmp_path: Path) -> None:
     cpus = cluster.nodes()[NATIVE]["Description"]["Resources"]["NanoCPUs"] / 1e9
 
     def reserving(amount: float) -> Json:
@@ -224,7 +224,7 @@ def wait_for_pairs_on(cluster: Cluster, hosts: set[str], count: int = 3) -> set[
 
 
 @pytest.mark.nightly
-def test_2_scaling_drain_rebalance_and_poweroff_keep_pairs_together(cluster: Cluster, tmp_path: Path) -> None:
+def test_scaling_drain_rebalance_and_poweroff_keep_pairs_together(cluster: Cluster, tmp_path: Path) -> None:
     deploy(cluster, tmp_path, {"web": web(), "proxy": proxy()})
     on_each_host(cluster)
     for count in (6, 1, 3):
@@ -252,7 +252,7 @@ def after_end_of(cluster: Cluster, task: str) -> set[Pair]:
 
 
 @pytest.mark.nightly
-def test_3_killed_sidecar_restarts_alone_and_killed_main_task_with_it(cluster: Cluster, tmp_path: Path) -> None:
+def test_killed_sidecar_restarts_alone_and_killed_main_task_with_it(cluster: Cluster, tmp_path: Path) -> None:
     deploy(cluster, tmp_path, {"web": web(), "proxy": proxy(pid="service:web", ipc="service:web")})
     first = on_each_host(cluster)
     for host in (NATIVE, DOCKER):
@@ -281,7 +281,7 @@ def long_heartbeat(cluster: Cluster) -> Iterator[None]:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("long_heartbeat")
-def test_3_restarted_daemons_and_a_new_leader_replace_nothing(cluster: Cluster, tmp_path: Path) -> None:
+def test_restarted_daemons_and_a_new_leader_replace_nothing(cluster: Cluster, tmp_path: Path) -> None:
     deploy(cluster, tmp_path, {"web": web(), "proxy": proxy()})
     found = on_each_host(cluster)
     before = set(found.values())
@@ -305,7 +305,7 @@ def test_3_restarted_daemons_and_a_new_leader_replace_nothing(cluster: Cluster, 
 
 
 @pytest.mark.nightly
-def test_3_sidecar_stops_with_its_main_task_without_a_leader(cluster: Cluster, tmp_path: Path) -> None:
+def test_sidecar_stops_with_its_main_task_without_a_leader(cluster: Cluster, tmp_path: Path) -> None:
     deploy(cluster, tmp_path, {"web": web(), "proxy": proxy()})
     found = on_each_host(cluster)
     try:
@@ -335,7 +335,7 @@ def wait_for_update(cluster: Cluster, state: str) -> None:
 
 
 @pytest.mark.nightly
-def test_4_updates_lose_no_request_and_a_broken_sidecar_rolls_both_back(cluster: Cluster, tmp_path: Path) -> None:
+def test_updates_lose_no_request_and_a_broken_sidecar_rolls_both_back(cluster: Cluster, tmp_path: Path) -> None:
     one, two, broken = (push(cluster, name, runnable(layer_of(name, b""))) for name in ("one", "two", "broken"))
     order = {"order": "start-first", "monitor": "3s"}
     settings = {"update_config": order | {"failure_action": "rollback"}, "rollback_config": order}
@@ -372,7 +372,7 @@ def test_4_updates_lose_no_request_and_a_broken_sidecar_rolls_both_back(cluster:
 
 
 @pytest.mark.nightly
-def test_5_sidecars_read_the_last_line_and_see_processes_but_no_secrets(cluster: Cluster, tmp_path: Path) -> None:
+def test_sidecars_read_the_last_line_and_see_processes_but_no_secrets(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "word").write_text("hidden")
     waiting = "echo up; while :; do sleep 0.2; done"
     writer = f"trap 'sleep 1; echo last line >>/logs/app; exit' TERM; echo first line >/logs/app; {waiting}"
@@ -397,7 +397,7 @@ def test_5_sidecars_read_the_last_line_and_see_processes_but_no_secrets(cluster:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("host", [NATIVE, DOCKER])
-def test_6_cron_job_completes_although_its_sidecar_never_exits(cluster: Cluster, tmp_path: Path, host: str) -> None:
+def test_cron_job_completes_although_its_sidecar_never_exits(cluster: Cluster, tmp_path: Path, host: str) -> None:
     job = {
         "mode": "replicated-job",
         "labels": {"pyswarm.cron": "*/10 * * * * *"},

@@ -1,8 +1,6 @@
 """`pyswarm context`: named lists of managers that commands reach through SSH."""
 
-from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 import click
 from click.shell_completion import CompletionItem
@@ -10,7 +8,7 @@ from click.shell_completion import CompletionItem
 from core.errors import AlreadyExists, FailedPrecondition, PyswarmError
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_text
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import Group, command
+from pyswarm.cli.parsing.commands import Completions, Decorator, Group, command
 from pyswarm.cli.parsing.host import context_name
 from pyswarm.cli.parsing.options import format_option, inspect_format_option, quiet_option
 from pyswarm.client.contexts import DEFAULT, Context, Contexts, checked_hosts
@@ -38,11 +36,11 @@ _CONTEXTS = Listing(
 )
 
 
-def _complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+def _complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
     return [CompletionItem(name) for name in Contexts().names() if name.startswith(incomplete)]
 
 
-def _names(required: bool) -> Callable[[Any], Any]:
+def _names(required: bool) -> Decorator:
     metavar = "CONTEXT [CONTEXT...]" if required else "[CONTEXT...]"
     return click.argument("names", metavar=metavar, nargs=-1, required=required, shell_complete=_complete)
 

@@ -8,15 +8,16 @@ from pyswarm.cli.output.printing import Listing, print_listing, print_warnings
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, no_trunc_option
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.formatting import ellipsis, natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import PROGRESS, problems_in
+from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
 
-_LISTS = ("Redirects", "Allow")
 _LIST_WIDTH = 30
-_HEADINGS = {name: name.upper() for name in ("URL", "Service", "Port", "Tasks", "Certificate", "State", *_LISTS)}
+_COLUMNS = ("URL", "Service", "Port", "Tasks", "Certificate", "State", "Redirects", "Allow")
+_HEADINGS = {name: name.upper() for name in _COLUMNS}
 _OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol")}
 _LISTING = Listing(
     _HEADINGS | _OTHERS,
@@ -41,7 +42,9 @@ route = Group(
 def list_routes(
     client: Client, filters: tuple[tuple[str, str], ...], template: str, no_trunc: bool, quiet: bool
 ) -> None:
-    found = unless_not_found(client.get, "/pyswarm/routes", {"filters": filters_of(filters)})
+    found = unless_not_found(
+        lambda: client.get(ApiPath[list[api.Route]]("/pyswarm/routes"), {"filters": filters_of(filters)})
+    )
     if found is None:
         raise OperationFailed(f"the daemon at {client.host} has no routes: update pyswarm, and restart the daemon")
     found.sort(key=lambda item: natural_sort_key(item["Key"]))
@@ -52,10 +55,10 @@ def list_routes(
         print_warnings("; ".join(filter(None, (item["Message"], item.get("Remedy")))) for item in problems)
 
 
-def _row(item: Json, now: float, is_short: bool) -> Row:
-    lists = {name: ",".join(item[name]) for name in _LISTS}
+def _row(item: api.Route, now: float, is_short: bool) -> Row:
+    lists = {"Redirects": ",".join(item["Redirects"]), "Allow": ",".join(item["Allow"])}
     return Row(
-        **{name: item[name] for name in ("URL", "Key", "Host", "Path", "Stack", "Port", "TLS", "Protocol")},
+        **{name: item.get(name) for name in ("URL", "Key", "Host", "Path", "Stack", "Port", "TLS", "Protocol")},
         **{name: ellipsis(text, _LIST_WIDTH) if is_short else text for name, text in lists.items()},
         Service=item["ServiceName"],
         Tasks=item["Servers"],
@@ -64,14 +67,14 @@ def _row(item: Json, now: float, is_short: bool) -> Row:
     )
 
 
-def _certificate(certificate: Json, now: float) -> str:
+def _certificate(certificate: api.ServedCertificate | None, now: float) -> str:
     if certificate is None:
         return "-"
     left = seconds_of(certificate["NotAfter"]) - now
     return f"{certificate['Issuer']}, " + (f"{duration_in_words(left).lower()} left" if left > 0 else "expired")
 
 
-def _state(item: Json) -> str:
+def _state(item: api.Route) -> str:
     if item["Answers"]:
         return "ready"
     return "starting" if item["Findings"][0]["Severity"] == PROGRESS else "down"

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from io import BufferedReader, BytesIO
-from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, TypeVar, overload
 from urllib.parse import quote, urlencode
 
 from core.errors import MAY_BE_MADE, FailedPrecondition, InvalidArgument, Unavailable
@@ -17,6 +17,7 @@ from core.levels import FIRST, LEVEL_HEADER
 from pyswarm.client.errors import ApiError, CannotConnect
 from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
 from pyswarm.client.unix_http import UnixConnection
+from pyswarm.common import api
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE
 
 if TYPE_CHECKING:
@@ -26,13 +27,23 @@ API_VERSION = "v1.44"
 _CHUNK = 65536
 _OTHER_ENGINES = {"Docker": "Docker Engine", "Libpod": "Podman"}
 """Engines that may listen on the socket instead of pyswarm. The keys are their names in the header `Server`."""
-Json = Any
 Body = str | BinaryIO | Iterable[bytes] | None
+Query = Mapping[str, object] | None
+Headers = Mapping[str, str] | None
 T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+
+class ApiPath(str, Generic[T_co]):
+    """A path of the API with the shape of its response, such as `ApiPath[api.Router]("/pyswarm/router")`."""
+
+    __slots__ = ()
 
 
 class Client:
     """`host` is a `unix://` or `ssh://` address, or a tunnel. Paths do not contain the API version.
+
+    A response has the shape that its `ApiPath` states, or that of Docker's common paths. Any other is an `object`.
 
     A remote client logs in at its first call, and stays logged in until `close`. With `may_prompt`, ssh may then ask
     for a password. `timeout` limits each operation on a local socket, in seconds.
@@ -97,13 +108,23 @@ class Client:
         self._check_engine()
         return int(self._fetch("GET", "/_ping")[0].getheader(LEVEL_HEADER, FIRST))
 
-    def get(
-        self,
-        path: str,
-        query: Mapping[str, object] | None = None,
-        parse: bool = True,
-        headers: Mapping[str, str] | None = None,
-    ) -> Json:
+    @overload
+    def get(self, path: Literal["/info"]) -> api.Info: ...
+    @overload
+    def get(self, path: Literal["/swarm"]) -> api.Swarm: ...
+    @overload
+    def get(self, path: Literal["/services"], query: Query = None) -> list[api.Service]: ...
+    @overload
+    def get(self, path: Literal["/tasks"], query: Query = None) -> list[api.Task]: ...
+    @overload
+    def get(self, path: Literal["/nodes"], query: Query = None) -> list[api.Node]: ...
+    @overload
+    def get(self, path: Literal["/networks"], query: Query = None) -> list[api.Network]: ...
+    @overload
+    def get(self, path: ApiPath[T], query: Query = None, *, headers: Headers = None) -> T: ...
+    @overload
+    def get(self, path: str, query: Query = None, parse: bool = True, headers: Headers = None) -> object: ...
+    def get(self, path: str, query: Query = None, parse: bool = True, headers: Headers = None) -> object:
         return self._call("GET", path, query, None, parse, headers)
 
     def header(self, path: str, query: Mapping[str, object], name: str) -> str:
@@ -111,33 +132,29 @@ class Client:
         self._check_engine()
         return self._fetch("HEAD", self._target(path, query))[0].getheader(name, "")
 
-    def post(
-        self,
-        path: str,
-        body: Json = None,
-        query: Mapping[str, object] | None = None,
-        headers: Mapping[str, str] | None = None,
-    ) -> Json:
+    @overload
+    def post(self, path: ApiPath[T], body: object = None, query: Query = None, headers: Headers = None) -> T: ...
+    @overload
+    def post(self, path: str, body: object = None, query: Query = None, headers: Headers = None) -> object: ...
+    def post(self, path: str, body: object = None, query: Query = None, headers: Headers = None) -> object:
         return self._call("POST", path, query, body, True, headers)
 
-    def delete(self, path: str, query: Mapping[str, object] | None = None) -> Json:
+    def delete(self, path: str, query: Query = None) -> object:
         return self._call("DELETE", path, query, None, True, None)
 
-    def put(
-        self, path: str, chunks: Iterable[bytes], headers: Mapping[str, str], query: Mapping[str, object] | None = None
-    ) -> None:
+    def put(self, path: str, chunks: Iterable[bytes], headers: Mapping[str, str], query: Query = None) -> None:
         """Send `chunks` as the body of a PUT request."""
         self._read("PUT", path, query, chunks, headers)
 
-    def upload(self, path: str, file: BinaryIO, query: Mapping[str, object], headers: Mapping[str, str]) -> Json:
+    def upload(self, path: str, file: BinaryIO, query: Mapping[str, object], headers: Mapping[str, str]) -> object:
         return self._parsed(self._read("POST", path, query, file, headers))
 
     def stream(
         self,
         path: str,
-        query: Mapping[str, object] | None = None,
-        headers: Mapping[str, str] | None = None,
-        body: Json = None,
+        query: Query = None,
+        headers: Headers = None,
+        body: object = None,
     ) -> Iterator[bytes]:
         """Yield the response in parts. The request is a GET, or a POST if it has a `body`."""
         response = self._send("GET" if body is None else "POST", path, query, *_encoded(body, headers))
@@ -156,9 +173,7 @@ class Client:
             raise ApiError(response.status, reason_of(self._do(response.read)), response.getheader)
         return Duplex(connection.sock, response)
 
-    def upgrade(
-        self, path: str, body: Json, headers: Mapping[str, str] | None = None
-    ) -> tuple[socket.socket, BufferedReader]:
+    def upgrade(self, path: str, body: object, headers: Headers = None) -> tuple[socket.socket, BufferedReader]:
         """Make a call that turns the connection into a raw stream. Return a socket to write to, and a file to read."""
         headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp", **(headers or {})}
         response = self._send("POST", path, None, json.dumps(body), headers)
@@ -174,17 +189,15 @@ class Client:
         self,
         method: str,
         path: str,
-        query: Mapping[str, object] | None,
-        body: Json,
+        query: Query,
+        body: object,
         parse: bool,
-        headers: Mapping[str, str] | None,
-    ) -> Json:
+        headers: Headers,
+    ) -> object:
         response = self._read(method, path, query, *_encoded(body, headers))
         return self._parsed(response) if parse and response else None
 
-    def _read(
-        self, method: str, path: str, query: Mapping[str, object] | None, body: Body, headers: Mapping[str, str]
-    ) -> bytes:
+    def _read(self, method: str, path: str, query: Query, body: Body, headers: Mapping[str, str]) -> bytes:
         """Make a call, and return the whole body of its response."""
         self._check_engine()
         response, data = self._fetch(method, self._target(path, query), body, headers)
@@ -193,7 +206,7 @@ class Client:
         return data
 
     def _fetch(
-        self, method: str, target: str, body: Body = None, headers: Mapping[str, str] | None = None
+        self, method: str, target: str, body: Body = None, headers: Headers = None
     ) -> tuple[http.client.HTTPResponse, bytes]:
         connection = self._connect()
         response = self._exchange(connection, method, target, body, headers)
@@ -207,9 +220,9 @@ class Client:
         self,
         method: str,
         path: str,
-        query: Mapping[str, object] | None,
+        query: Query,
         body: Body,
-        headers: Mapping[str, str] | None = None,
+        headers: Headers = None,
     ) -> http.client.HTTPResponse:
         """Make a call, and return its response before the body is read."""
         self._check_engine()
@@ -218,7 +231,7 @@ class Client:
             raise ApiError(response.status, reason_of(self._do(response.read)), response.getheader)
         return response
 
-    def _target(self, path: str, query: Mapping[str, object] | None) -> str:
+    def _target(self, path: str, query: Query) -> str:
         parameters = urlencode({key: shown_parameter(value) for key, value in (query or {}).items()})
         return f"/{self._version}{path}" + (f"?{parameters}" if parameters else "")
 
@@ -235,7 +248,7 @@ class Client:
         self._is_checked = True
 
     def _exchange(
-        self, connection: UnixConnection, method: str, target: str, body: Body, headers: Mapping[str, str] | None
+        self, connection: UnixConnection, method: str, target: str, body: Body, headers: Headers
     ) -> http.client.HTTPResponse:
         def send() -> None:
             try:
@@ -269,7 +282,7 @@ class Client:
             raise FailedPrecondition(f"cannot use host {self.host!r}: {error.strerror or error}") from None
         return connection
 
-    def _parsed(self, response: bytes) -> Json:
+    def _parsed(self, response: bytes) -> object:
         try:
             return json.loads(response, parse_float=_number)
         except ValueError:
@@ -285,11 +298,28 @@ class Client:
             raise Unavailable(f"lost the connection to the daemon at {self.host}: {error!r}{advice}") from None
 
 
+@overload
+def path_to(collection: Literal["/services"], reference: str) -> ApiPath[api.Service]: ...
+@overload
+def path_to(collection: Literal["/tasks"], reference: str) -> ApiPath[api.Task]: ...
+@overload
+def path_to(collection: Literal["/nodes"], reference: str) -> ApiPath[api.Node]: ...
+@overload
+def path_to(collection: Literal["/networks"], reference: str) -> ApiPath[api.Network]: ...
+@overload
+def path_to(collection: ApiPath[list[T]], reference: str) -> ApiPath[T]: ...
+@overload
+def path_to(collection: str, reference: str) -> str: ...
 def path_to(collection: str, reference: str) -> str:
     """Return a path such as `/services/web`. Raises InvalidArgument if `reference` is empty, `.` or `..`."""
     if reference in ("", ".", ".."):
         raise InvalidArgument(f"{reference!r} is not a name or ID")
-    return f"{collection}/{quote(reference, safe='')}"
+    return ApiPath(f"{collection}/{quote(reference, safe='')}")
+
+
+def files_path(noun: str) -> ApiPath[list[api.Secret]]:
+    """Return `/secrets` for the noun `secret`, and `/configs` for `config`."""
+    return ApiPath(f"/{noun}s")
 
 
 def _how_to_start(socket_path: str) -> str:
@@ -351,7 +381,7 @@ class Duplex:
         self._sock.close()
 
 
-def _encoded(body: Json, headers: Mapping[str, str] | None) -> tuple[str | None, dict[str, str]]:
+def _encoded(body: object, headers: Headers) -> tuple[str | None, dict[str, str]]:
     """Return the text and the headers of a request with a JSON body, or without a body if `body` is None."""
     if body is None:
         return None, dict(headers or {})

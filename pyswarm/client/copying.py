@@ -12,8 +12,9 @@ from typing import NamedTuple
 
 from core.docker.tar_trees import CONTENT, pack, reason_of, root_name, unpack
 from core.errors import InvalidArgument
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import OperationFailed
+from pyswarm.common import api
 
 _GO_FOLDER = 1 << 31
 """The bit of a folder in Go's file modes."""
@@ -31,7 +32,7 @@ class Remote(NamedTuple):
     def _call(self) -> str:
         return f"{path_to('/containers', self.container)}/archive"
 
-    def describe(self) -> Json:
+    def describe(self) -> api.PathStat | None:
         """Return Docker's description of the path; None if it does not exist or cannot be read."""
         text = self.client.header(self._call, {"path": self.path}, "X-Docker-Container-Path-Stat")
         return json.loads(b64decode(text)) if text else None

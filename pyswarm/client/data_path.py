@@ -4,8 +4,8 @@ import time
 from collections.abc import Callable
 
 from core.model.network import DataPathState
-from pyswarm.client.connection import Json
 from pyswarm.client.retry import INTERVAL
+from pyswarm.common import api
 
 _TIMEOUT = 30.0
 """In seconds."""
@@ -15,7 +15,7 @@ _UNCHECKED = (
 )
 
 
-def data_path_warnings(read_membership: Callable[[], Json]) -> list[str]:
+def data_path_warnings(read_membership: Callable[[], api.SwarmInfo]) -> list[str]:
     """Return the warnings for the user. `read_membership` returns the field Swarm of the node's GET /info."""
     end = time.monotonic() + _TIMEOUT
     while found := (read_membership() or {}).get("DataPath"):

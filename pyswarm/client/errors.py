@@ -1,7 +1,7 @@
 """Errors of calls to the daemon, and of operations that consist of several calls."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
+from typing import TypeVar, TypeVarTuple
 
 from core.errors import KIND_HEADER, OUT_OF_SEQUENCE, SERVICE_HEADER, FailedPrecondition, PyswarmError
 from pyswarm.client.formatting import with_own_commands
@@ -13,6 +13,7 @@ UNAVAILABLE = 503
 DAEMON_PREFIX = "Error response from daemon: "
 
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 
 class ApiError(PyswarmError):
@@ -56,7 +57,7 @@ class OperationFailed(PyswarmError):
     """An operation, such as a deployment, has not reached its goal. The message is complete and may have many lines."""
 
 
-def unless_not_found(call: Callable[..., T], *arguments: object) -> T | None:
+def unless_not_found(call: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:
     """Return the result of an API call, or None if the daemon answers that the object or path does not exist."""
     try:
         return call(*arguments)

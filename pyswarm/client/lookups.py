@@ -1,24 +1,29 @@
 """Looks up nodes, networks and the objects of a stack."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import Literal, overload
 
 from core.settings.labels import STACK
 from core.settings.sidecars import SIDECAR_OF
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
+
+Supporting = Literal["secrets", "configs", "networks"]
+"""The collections of a stack's objects besides its services."""
 
 
 def manager_address(client: Client) -> str:
     """Return the address at which nodes join the manager that `client` uses."""
     swarm = client.get("/info")["Swarm"]
-    own = [manager["Addr"] for manager in swarm["RemoteManagers"] if manager["NodeID"] == swarm["NodeID"]]
-    return str(own[0] if own else swarm["NodeAddr"])
+    own = [manager["Addr"] for manager in swarm["RemoteManagers"] or () if manager["NodeID"] == swarm["NodeID"]]
+    return own[0] if own else swarm["NodeAddr"]
 
 
 def resolve_node(client: Client, reference: str) -> str:
     """Return the id of the daemon's node for `self`, and any other reference unchanged."""
-    return str(client.get("/info")["Swarm"]["NodeID"]) if reference == "self" else reference
+    return client.get("/info")["Swarm"]["NodeID"] if reference == "self" else reference
 
 
 def network_names(client: Client) -> dict[str, str]:
@@ -26,7 +31,9 @@ def network_names(client: Client) -> dict[str, str]:
     names = {network["Id"]: network["Name"] for network in client.get("/networks")}
     # Services refer to `bridge` and `host` by ids that are the same on all nodes. `/networks` lists other ids for these
     # two networks: the ids in the node's engine.
-    return names | {client.get(f"/networks/{name}", {"scope": "swarm"})["Id"]: name for name in ("bridge", "host")}
+    return names | {
+        client.get(path_to("/networks", name), {"scope": "swarm"})["Id"]: name for name in ("bridge", "host")
+    }
 
 
 def no_such_service(client: Client, reference: str, noun: str = "service") -> str:
@@ -40,13 +47,26 @@ def filters_for(stack: str) -> dict[str, dict[str, bool]]:
     return {"label": {f"{STACK}={stack}": True}}
 
 
-def objects_of(client: Client, collection: str, stack: str) -> list[Json]:
-    """Return the stack's objects. `collection` is `services`, `tasks`, `networks`, `secrets` or `configs`."""
-    found: list[Json] = client.get(f"/{collection}", {"filters": filters_for(stack)})
-    return found
+@overload
+def objects_of(client: Client, collection: Literal["services"], stack: str) -> list[api.Service]: ...
+@overload
+def objects_of(client: Client, collection: Literal["tasks"], stack: str) -> list[api.Task]: ...
+@overload
+def objects_of(client: Client, collection: Literal["networks"], stack: str) -> list[api.Network]: ...
+@overload
+def objects_of(client: Client, collection: Literal["configs"], stack: str) -> list[api.Secret]: ...
+@overload
+def objects_of(client: Client, collection: Supporting, stack: str) -> Sequence[api.Secret | api.Network]: ...
+def objects_of(client: Client, collection: str, stack: str) -> object:
+    return client.get(f"/{collection}", {"filters": filters_for(stack)})
 
 
-def services_of(client: Client, stack: str) -> list[Json]:
+def running_tasks_path(target: str) -> ApiPath[list[api.TaskName]]:
+    """Return the path that lists the running tasks of a service, or the one task that `target` names."""
+    return ApiPath(path_to("/pyswarm/port-forward", target))
+
+
+def services_of(client: Client, stack: str) -> list[api.Service]:
     """Return the stack's services. Raise OperationFailed if there are none."""
     found = objects_of(client, "services", stack)
     if not found:
@@ -54,11 +74,11 @@ def services_of(client: Client, stack: str) -> list[Json]:
     return found
 
 
-def services_by_name(client: Client, stack: str) -> dict[str, Json]:
+def services_by_name(client: Client, stack: str) -> dict[str, api.Service]:
     return {service["Spec"]["Name"]: service for service in objects_of(client, "services", stack)}
 
 
-def specs_of(services: Mapping[str, Json]) -> dict[str, Json]:
+def specs_of(services: Mapping[str, api.Service]) -> dict[str, api.ServiceSpec]:
     return {name: service["Spec"] for name, service in services.items()}
 
 
@@ -68,6 +88,6 @@ def sidecars_of(client: Client, main: str) -> list[str]:
     return sorted(name_of(service) for service in found if main_of(service["Spec"]).lower() == main.lower())
 
 
-def name_of(item: Json) -> str:
+def name_of(item: api.Service | api.Secret | api.Network) -> str:
     """Return the name of a service, network, secret or config."""
-    return str(item.get("Name") or item["Spec"]["Name"])
+    return item["Spec"]["Name"] if "Spec" in item else item["Name"]

@@ -2,19 +2,19 @@
 
 from collections.abc import Sequence
 
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
+from pyswarm.common import api
 
-PATHS = "/pyswarm/paths"
+PATHS = ApiPath[list[api.HostPath]]("/pyswarm/paths")
 
 
-def stored_paths(client: Client, with_nodes: bool = False) -> list[Json] | None:
+def stored_paths(client: Client, with_nodes: bool = False) -> list[api.HostPath] | None:
     """Return the paths that the cluster keeps track of; None if the daemon has an earlier version."""
-    found: list[Json] | None = unless_not_found(client.get, PATHS, {"nodes": with_nodes})
-    return found
+    return unless_not_found(lambda: client.get(PATHS, {"nodes": with_nodes}))
 
 
-def folders_used_by(client: Client, services: Sequence[Json]) -> list[Json]:
+def folders_used_by(client: Client, services: Sequence[api.Service]) -> list[api.HostPath]:
     """Return the paths with a home that the services mount."""
     specs = (service["Spec"] for service in services)
     names = {spec["Name"] for spec in specs if spec["TaskTemplate"]["ContainerSpec"].get("Mounts")}

@@ -1,19 +1,22 @@
 """Reads and changes the router's settings."""
 
+from collections.abc import Mapping
+
 from core.errors import FailedPrecondition
 from core.settings.routes import SINCE
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
+from pyswarm.common import api
 
-ROUTER = "/pyswarm/router"
+ROUTER = ApiPath[api.Router]("/pyswarm/router")
 
 
-def read_router(client: Client) -> Json:
+def read_router(client: Client) -> api.Router:
     """Return the router. Raises FailedPrecondition if the daemon's version has none."""
     if client.feature_level() < SINCE:
         raise FailedPrecondition("the daemon's version of pyswarm has no router: update pyswarm on the managers")
     return client.get(ROUTER)
 
 
-def update_router(client: Client, changes: Json) -> Json:
+def update_router(client: Client, changes: Mapping[str, object]) -> api.Router:
     """Change the settings that `changes` names, and return the router."""
-    return client.post(f"{ROUTER}/update", changes)
+    return client.post(ApiPath[api.Router](f"{ROUTER}/update"), changes)

@@ -7,28 +7,31 @@ from collections.abc import Sequence
 
 from core.settings.labels import STACK
 from core.settings.volumes import Policy
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.mounts import named_volumes
+from pyswarm.common import api
 
-VOLUMES = "/pyswarm/volumes"
+VOLUMES = ApiPath[list[api.Volume]]("/pyswarm/volumes")
 
 
-def volumes_on(client: Client, node_id: str) -> list[Json]:
+def volumes_on(client: Client, node_id: str) -> list[api.Volume]:
     """Return the volumes that are bound to the node."""
-    found = unless_not_found(client.get, VOLUMES, {"filters": {"node": {node_id: True}}}) or ()
+    found = unless_not_found(lambda: client.get(VOLUMES, {"filters": {"node": {node_id: True}}})) or ()
     return [volume for volume in found if volume["NodeID"] == node_id and volume["Placement"] != Policy.ANY]
 
 
-def volumes_used_by(client: Client, services: Sequence[Json]) -> list[Json]:
+def volumes_used_by(client: Client, services: Sequence[api.Service]) -> list[api.Volume]:
     """Return the named volumes of the services, bound or not."""
     names = {service["Spec"]["Name"]: True for service in services if named_volumes(service["Spec"])}
-    found = unless_not_found(client.get, VOLUMES, {"filters": {"service": names}, "all": True}) if names else None
+    found = (
+        unless_not_found(lambda: client.get(VOLUMES, {"filters": {"service": names}, "all": True})) if names else None
+    )
     return [volume for volume in found or () if names.keys() & volume["Services"]]
 
 
-def volumes_of_stack(client: Client, stack: str, services: Sequence[Json]) -> list[Json]:
+def volumes_of_stack(client: Client, stack: str, services: Sequence[api.Service]) -> list[api.Volume]:
     """Return the volumes of the stack's services, and its bound volumes that no service uses any more."""
     used = volumes_used_by(client, services)
-    labelled = unless_not_found(client.get, VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}})
+    labelled = unless_not_found(lambda: client.get(VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}}))
     return [*used, *(volume for volume in labelled or () if not volume["Services"])]

@@ -2,7 +2,7 @@
 
 import json
 import logging
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
@@ -17,11 +17,11 @@ JSON = {"Content-Type": "application/json"}
 _ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 
-def json_response(value: Any, status: int = 200) -> web.Response:
+def json_response(value: object, status: int = 200) -> web.Response:
     return web.Response(status=status, body=as_json(value), headers=JSON)
 
 
-def as_json(value: Any) -> bytes:
+def as_json(value: object) -> bytes:
     """Return `value` as JSON. Bytes must be JSON already. Invalid Unicode becomes `?`."""
     if isinstance(value, bytes):
         return value
@@ -33,7 +33,7 @@ async def read_body(request: web.Request) -> object:
     return parse_json(await request.read(), "the request body")
 
 
-def parse_json(data: bytes | str, what: str) -> Any:
+def parse_json(data: bytes | str, what: str) -> object:
     """Return the JSON value of `data`. `what` names the data in the error message."""
     try:
         return json.loads(data, parse_constant=_refuse_constant)

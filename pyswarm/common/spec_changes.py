@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
 from operator import eq
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from core.docker.project_files import CONTENT_LABEL, FILES_LABEL
 from core.host_addresses import with_address
@@ -13,12 +13,12 @@ from core.settings.routes import settings_of, valid_routes, without_routes
 from core.settings.run_options import OPTIONS, Kind
 from core.settings.volumes import PREFIX, own_labels
 from core.units import format_duration, format_size
-
-Json = Any
+from pyswarm.common import api
+from pyswarm.common.references import ID_KEY, LIST_KEY, NAME_KEY, file_references
 
 _IGNORED = ("TaskTemplate.ForceUpdate", "TaskTemplate.Runtime", "TaskTemplate.Placement.Platforms")
 """Fields that a stack's files do not have."""
-_EMPTY: tuple[Json, ...] = (None, "", 0, False, [], {})
+_EMPTY: tuple[object, ...] = (None, "", 0, False, [], {})
 _TEXTS = ("Env", "Labels", "Options", "DriverOpts", "Sysctls")
 """Mappings with keys of the user's choice. There, an empty text is different from a missing key."""
 _ZERO_IS_NOT_DEFAULT = ("StopGracePeriod", "Delay", "Init", "SwapBytes", "MemorySwappiness", "Replicas")
@@ -47,9 +47,9 @@ _CONTEXT = 30
 
 class FieldChange(NamedTuple):
     field: str
-    before: Json
+    before: object
     """None if the field is new."""
-    after: Json
+    after: object
 
     @property
     def restarts_tasks(self) -> bool:
@@ -58,14 +58,14 @@ class FieldChange(NamedTuple):
     @property
     def adds_constraints(self) -> bool:
         return self.field == "TaskTemplate.Placement.Constraints" and bool(
-            set(self.after or ()) - set(self.before or ())
+            set(_items(self.after)) - set(_items(self.before))
         )
 
     @property
     def is_private(self) -> bool:
         """Whether the values may have a password."""
         if self.field == "TaskTemplate.ContainerSpec.Mounts":
-            return any(map(_has_driver_options, [*(self.before or ()), *(self.after or ())]))
+            return any(map(_has_driver_options, [*_items(self.before), *_items(self.after)]))
         label = self.field.partition("Labels.")[2]
         is_users_label = label and not label.startswith(("pyswarm.", "com.docker."))
         text = f"{label} {self.before} {self.after}" if is_users_label else ""
@@ -87,14 +87,14 @@ class FieldChange(NamedTuple):
         if all(item is None or type(item) is int for item in self[1:]):
             name = self.field.rpartition(".")[2]
             unit = " CPUs" if name == "NanoCPUs" else ""
-            old, new = ("(none)" if item is None else number_text(name, item) + unit for item in self[1:])
+            old, new = (number_text(name, item) + unit if isinstance(item, int) else "(none)" for item in self[1:])
             texts = texts if old == new else [old, new]  # sizes are rounded
         equal = len(list(takewhile(bool, map(eq, *texts))))
         start = max(0, equal - _CONTEXT) if max(map(len, texts)) > _MAX_SHOWN else 0
         return " -> ".join(_part(text, start) for text in texts)
 
 
-def changes(current: Json, desired: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
+def changes(current: api.ServiceSpec, desired: api.ServiceSpec, network_names: Mapping[str, str]) -> list[FieldChange]:
     """Return the fields that differ between the two specs. `network_names` maps ids to names."""
     before, after = (dict(_fields(_comparable(spec, network_names), "")) for spec in (current, desired))
     if route_settings(desired) and not _is_in_ingress_network(current):
@@ -117,7 +117,7 @@ def number_text(name: str, value: int) -> str:
     return f"{value:04o}" if name == "Mode" else str(value)
 
 
-def other_versions(current: Json, desired: Json) -> list[tuple[str, str]]:
+def other_versions(current: api.ServiceSpec, desired: api.ServiceSpec) -> list[tuple[str, str]]:
     """Return the kind and name of each secret and config that has different ids in the two specs.
 
     An example is `("secret", "db_password")`.
@@ -126,45 +126,41 @@ def other_versions(current: Json, desired: Json) -> list[tuple[str, str]]:
     return sorted(item for item in before.keys() & after.keys() if before[item] != after[item])
 
 
-def versions(spec: Json) -> dict[tuple[str, str], str]:
+def versions(spec: api.ServiceSpec) -> dict[tuple[str, str], str]:
     """Return the ids of the spec's secrets and configs, by kind and name."""
-    container = spec["TaskTemplate"]["ContainerSpec"]
-    return {
-        (kind.lower(), item[f"{kind}Name"]): item[f"{kind}ID"]
-        for kind in ("Secret", "Config")
-        for item in container.get(f"{kind}s") or ()
-    }
+    return {(noun, item[NAME_KEY[noun]]): item[ID_KEY[noun]] for noun, item in file_references(spec)}
 
 
-def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
+def _comparable(spec: api.ServiceSpec, network_names: Mapping[str, str]) -> Mapping[str, object]:
     """Return `spec` with Docker's defaults, and with names instead of ids for networks, secrets and configs.
 
     The settings of volumes move from the mounts to the field `Volumes`, because their change restarts no task.
     """
     template = spec["TaskTemplate"]
-    container = dict(template["ContainerSpec"])
-    for kind in ("Secret", "Config"):
-        files: dict[str, dict[str, Json]] = {}
-        for reference in container.get(f"{kind}s") or ():
+    stated = template["ContainerSpec"]
+    container: dict[str, object] = dict(stated)
+    for noun, key in LIST_KEY.items():
+        files: dict[str, dict[str, object]] = {}
+        for reference in stated.get(key) or ():
             file = reference.get("File") or {}
-            files.setdefault(reference[f"{kind}Name"], {})[file.get("Name", "")] = {**file, "Joined": True}
-        container[f"{kind}s"] = files
+            files.setdefault(reference[NAME_KEY[noun]], {})[file.get("Name", "")] = {**file, "Joined": True}
+        container[key] = files
     if container.get("Isolation") == "default":
         del container["Isolation"]
-    mounts = container.get("Mounts") or ()
+    mounts = stated.get("Mounts") or ()
     container["Mounts"] = [_without_settings(mount) for mount in mounts]
     container["ProjectFiles"] = {mount["Target"]: _short_files(mount) for mount in mounts if mount.get("Files")}
     volumes = {mount.get("Source"): {"Labels": own_labels(_labels(mount))} for mount in mounts}
-    variables = [variable.partition("=") for variable in container.get("Env") or ()]
+    variables = [variable.partition("=") for variable in stated.get("Env") or ()]
     # An entry without "=" removes the image's variable.
     container["Env"] = {name: value if sign else {"Removed": True} for name, sign, value in variables}
     networks = {
         network_names.get(item["Target"], item["Target"]): {**item, "Target": None, "Joined": True}
         for item in template.get("Networks") or spec.get("Networks") or ()
     }
-    endpoint = {"Mode": "vip", **(spec.get("EndpointSpec") or {})}
-    endpoint["Ports"] = [_short_port(port) for port in endpoint.get("Ports") or ()]
-    updates = {key: {**_UPDATE, **spec[key]} for key in ("UpdateConfig", "RollbackConfig") if spec.get(key) is not None}
+    endpoint = spec.get("EndpointSpec") or {}
+    configs = {"UpdateConfig": spec.get("UpdateConfig"), "RollbackConfig": spec.get("RollbackConfig")}
+    updates = {key: {**_UPDATE, **config} for key, config in configs.items() if config is not None}
     restart = template.get("RestartPolicy")
     restart = None if restart is None else {"Condition": "any", **restart}
     return {
@@ -175,29 +171,33 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
         "Networks": None,
         "Volumes": volumes,
         "Mode": _with_default_counts(spec["Mode"]),
-        "EndpointSpec": endpoint,
+        "EndpointSpec": {
+            "Mode": "vip",
+            **endpoint,
+            "Ports": [_short_port(port) for port in endpoint.get("Ports") or ()],
+        },
         "TaskTemplate": {**template, "ContainerSpec": container, "Networks": networks, "RestartPolicy": restart},
     }
 
 
-def _with_default_counts(mode: Json) -> Json:
+def _with_default_counts(mode: api.Mode) -> api.Mode:
     if (job := mode.get("ReplicatedJob")) is not None:
         concurrency = job.get("MaxConcurrent", 1)
         return {"ReplicatedJob": {"MaxConcurrent": concurrency, "TotalCompletions": concurrency, **job}}
     return {"Replicated": {"Replicas": 1}} if mode == {"Replicated": {}} else mode
 
 
-def route_settings(spec: Json) -> dict[str, str]:
+def route_settings(spec: api.ServiceSpec) -> dict[str, str]:
     """Return a field for each route. It does not depend on the route's name in the labels."""
     return {f"Route {route.key}": settings_of(route) for route in valid_routes(spec.get("Labels") or {})}
 
 
-def _is_in_ingress_network(spec: Json) -> bool:
+def _is_in_ingress_network(spec: api.ServiceSpec) -> bool:
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
     return bool(route_settings(spec)) or any(port.get("PublishMode") != "host" for port in ports)
 
 
-def _short_port(port: Json) -> str:
+def _short_port(port: api.Port) -> str:
     """Return a text like `127.0.0.1:8080:80/tcp`, so that several ports fit into one line."""
     published = with_address(port.get("HostIP", ""), port.get("PublishedPort", 0))
     mode = " in mode host" if port.get("PublishMode") == "host" else ""
@@ -205,16 +205,22 @@ def _short_port(port: Json) -> str:
     return f"{published}:{port.get('TargetPort', 0)}/{port.get('Protocol') or 'tcp'}{mode}{name}"
 
 
-def _labels(mount: Json) -> Mapping[str, str]:
+def _labels(mount: api.Mount) -> Mapping[str, str]:
     return (mount.get("VolumeOptions") or {}).get("Labels") or {}
 
 
-def _has_driver_options(mount: Json) -> bool:
-    driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
-    return bool(driver.get("Options"))
+def _items(value: object) -> list[object]:
+    return value if isinstance(value, list) else []
 
 
-def _without_settings(mount: Json) -> Json:
+def _has_driver_options(mount: object) -> bool:
+    match mount:
+        case {"VolumeOptions": {"DriverConfig": {"Options": options}}}:
+            return bool(options)
+    return False
+
+
+def _without_settings(mount: api.Mount) -> Mapping[str, object]:
     """Return the mount without the settings of its volume, and without what `_short_files` describes."""
     left_out = (PREFIX, CONTENT_LABEL, FILES_LABEL)
     labels = {key: value for key, value in _labels(mount).items() if not key.startswith(left_out)}
@@ -223,13 +229,13 @@ def _without_settings(mount: Json) -> Json:
     return {**mount, "Source": source, "Files": None, "VolumeOptions": options}
 
 
-def _short_files(mount: Json) -> str:
+def _short_files(mount: api.Mount) -> str:
     """Return a text like `./html (content 3fa2b1c4d5e6)`."""
     kind = "content" if mount.get("Type") == "bind" else "first content"
     return f"{mount.get('ProjectPath')} ({kind} {mount['Files'].rpartition(':')[2][:12]})"
 
 
-def _fields(value: Json, path: str, parent: str = "", name: str = "") -> Iterator[tuple[str, Json]]:
+def _fields(value: object, path: str, parent: str = "", name: str = "") -> Iterator[tuple[str, object]]:
     """Yield the path and value of each field that is set. A list is yielded as a whole, not item by item.
 
     `value` is the field `name` of the mapping `parent`.
@@ -241,14 +247,14 @@ def _fields(value: Json, path: str, parent: str = "", name: str = "") -> Iterato
         yield path, _without_empty_fields(value, name)
 
 
-def _is_set(value: Json, parent: str, name: str) -> bool:
+def _is_set(value: object, parent: str, name: str) -> bool:
     """Return whether the field `name` of the mapping `parent` has a value other than the API's default."""
     if value not in _EMPTY:
         return True
     return (value == "" and parent in _TEXTS) or (value is not None and name in _ZERO_IS_NOT_DEFAULT)
 
 
-def _without_empty_fields(value: Json, name: str) -> Json:
+def _without_empty_fields(value: object, name: str) -> object:
     if isinstance(value, dict):
         inner = {key: _without_empty_fields(item, key) for key, item in value.items()}
         return {key: item for key, item in inner.items() if _is_set(item, name, key)}

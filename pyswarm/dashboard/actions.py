@@ -3,8 +3,9 @@
 import re
 import shlex
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.settings.autoscale import LABEL as AUTOSCALE
@@ -12,11 +13,14 @@ from core.settings.autoscale import parse_range
 from core.settings.cron import PAUSED
 from core.settings.volumes import Policy, Sharing, settings_of
 from core.words import pluralize, shortened
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.workloads import main_of, with_kept_count
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.autoscale import range_of
 from pyswarm.dashboard.views.buttons import digest, fingerprint
 from pyswarm.dashboard.views.canary import errors_text
+from pyswarm.dashboard.views.parts import View
 from pyswarm.dashboard.views.problems import explanation_of
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.releases import releases_of, releases_path
@@ -33,6 +37,7 @@ _MAX_NAMED = 5
 _MAX_NAMES = 200
 """The maximum length of a list of volumes, in bytes."""
 _DETACH = ("--detach",)
+T = TypeVar("T", api.Service, api.Node)
 
 
 @dataclass(frozen=True)
@@ -48,12 +53,12 @@ class Plan:
     notes: Sequence[str] = ()
     """What happens to volumes."""
 
-    def show(self) -> Json:
-        shown = {"command": shlex.join(["pyswarm", *self.command]), "effect": self.effect, "risky": self.is_risky}
+    def show(self) -> View:
+        shown: View = {"command": shlex.join(["pyswarm", *self.command]), "effect": self.effect, "risky": self.is_risky}
         return shown | ({"notes": [with_commands(note) for note in self.notes]} if self.notes else {})
 
 
-def reads_for_plan(cluster: Cluster, request: Json) -> list[str]:
+def reads_for_plan(cluster: Cluster, request: Mapping[str, object]) -> list[str]:
     """Return the paths of API calls whose responses `plan` needs."""
     if request.get("collection") == "stacks":
         return [releases_path(str(request.get("id")))]
@@ -64,26 +69,23 @@ def reads_for_plan(cluster: Cluster, request: Json) -> list[str]:
     return [*explanations, *([_drain_of(node_id)] if volumes_on(cluster, node_id) else [])]
 
 
-def plan(cluster: Cluster, request: Json) -> Plan:
+def plan(cluster: Cluster, request: Mapping[str, object]) -> Plan:
     """Return the command for a request of the browser, and its effect. Raise InvalidArgument for a wrong value.
 
     Raise FailedPrecondition if the object's settings are not those that the user has seen.
     """
     collection, item_id, action = (str(request.get(key)) for key in ("collection", "id", "action"))
-    value = str(request.get("value", "")).strip()
+    value, shown = str(request.get("value", "")).strip(), request.get("shown")
     if collection == "stacks":
-        return _plan_for_stack(item_id, releases_of(cluster, item_id), action, value, request.get("shown"))
-    known: Mapping[str, Json] = {"services": cluster.services, "nodes": cluster.nodes}.get(collection, {})
-    make, item = _PLANS.get((collection, action)), known.get(item_id)
-    if make is None:
-        raise InvalidArgument("there is no such action")
-    if item is None:
-        raise NotFound("the service or node was removed in the meantime")
-    _check_unchanged(cluster, item, request.get("shown"))
-    return make(cluster, item, value)
+        return _plan_for_stack(item_id, releases_of(cluster, item_id), action, value, shown)
+    if collection == "services" and action in _OF_SERVICES:
+        return _OF_SERVICES[action](cluster, _unchanged(cluster, cluster.services.get(item_id), shown), value)
+    if collection == "nodes" and action in _OF_NODES:
+        return _OF_NODES[action](cluster, _unchanged(cluster, cluster.nodes.get(item_id), shown), value)
+    raise InvalidArgument("there is no such action")
 
 
-def _plan_for_stack(stack: str, releases: Sequence[Json], action: str, value: str, shown: Json) -> Plan:
+def _plan_for_stack(stack: str, releases: Sequence[api.Release], action: str, value: str, shown: object) -> Plan:
     if action not in ("cancel", "rollback"):
         raise InvalidArgument("there is no such action")
     if not releases or releases[0]["Number"] != shown:
@@ -99,16 +101,19 @@ def _plan_for_stack(stack: str, releases: Sequence[Json], action: str, value: st
     return Plan(("stack", "rollback", stack, *filter(None, [value])), effect, flags=_DETACH)
 
 
-def _check_unchanged(cluster: Cluster, item: Json, shown: Json) -> None:
+def _unchanged(cluster: Cluster, item: T | None, shown: object) -> T:
+    """Return the service or node if it still has the settings that the page has `shown`."""
+    if item is None:
+        raise NotFound("the service or node was removed in the meantime")
     if fingerprint(item) == shown:
-        return
-    before, changed = item.get("PreviousSpec"), ""
-    if before and str(shown).startswith(digest(before)):
+        return item
+    changed = ""
+    if "PreviousSpec" in item and str(shown).startswith(digest(before := item["PreviousSpec"])):
         changed = f": {difference(before, item['Spec'], cluster.network_names)}"
     raise FailedPrecondition(f"somebody has changed the settings in the meantime{changed}. Look at them and try again")
 
 
-def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
+def _scale(cluster: Cluster, service: api.Service, value: str) -> Plan:
     if not (value.isascii() and value.isdigit() and len(value) <= _MAX_DIGITS):
         raise InvalidArgument("give a number of tasks, such as 3")
     wanted, name = int(value), service["Spec"]["Name"]
@@ -127,7 +132,7 @@ def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
     return Plan(("service", "scale", f"{name}={wanted}"), effect, is_risky=wanted == 0, flags=_DETACH)
 
 
-def _change_range(cluster: Cluster, service: Json, value: str) -> Plan:
+def _change_range(cluster: Cluster, service: api.Service, value: str) -> Plan:
     least, most = parse_range(value)
     now = cluster.status_of(service)["Total"]
     wanted = min(max(now, least), most)
@@ -137,36 +142,36 @@ def _change_range(cluster: Cluster, service: Json, value: str) -> Plan:
     return Plan(command, f"{first}, {later}.", flags=_DETACH)
 
 
-def _run_now(cluster: Cluster, service: Json, value: str) -> Plan:
+def _run_now(cluster: Cluster, service: api.Service, value: str) -> Plan:
     is_running = "Cron" in service and not is_between_runs(service)
     effect = "Stops the current run, and starts a new one." if is_running else "Starts a run now."
     command = ("service", "update", "--force", service["Spec"]["Name"])
     return Plan(command, f"{effect} The schedule stays as it is.", is_risky=is_running, flags=_DETACH)
 
 
-def _pause(cluster: Cluster, service: Json, value: str) -> Plan:
+def _pause(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = "Starts no scheduled runs until you resume the job. A current run continues."
     return Plan(("service", "update", "--label-add", f"{PAUSED}=true", service["Spec"]["Name"]), effect, flags=_DETACH)
 
 
-def _resume(cluster: Cluster, service: Json, value: str) -> Plan:
+def _resume(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = "Runs the job again from its next scheduled time. Times during the pause get no run."
     return Plan(("service", "update", "--label-rm", PAUSED, service["Spec"]["Name"]), effect, flags=_DETACH)
 
 
-def _change_image(cluster: Cluster, service: Json, value: str) -> Plan:
+def _change_image(cluster: Cluster, service: api.Service, value: str) -> Plan:
     if not _IMAGE.fullmatch(value):
         raise InvalidArgument("give the name of an image, such as nginx:1.29")
     command = ("service", "update", "--image", value, service["Spec"]["Name"])
     return Plan(command, _replacement(cluster, service), flags=_DETACH)
 
 
-def _restart(cluster: Cluster, service: Json, value: str) -> Plan:
+def _restart(cluster: Cluster, service: api.Service, value: str) -> Plan:
     command = ("service", "update", "--force", service["Spec"]["Name"])
     return Plan(command, _replacement(cluster, service), flags=_DETACH)
 
 
-def _roll_back(cluster: Cluster, service: Json, value: str) -> Plan:
+def _roll_back(cluster: Cluster, service: api.Service, value: str) -> Plan:
     if not service.get("PreviousSpec"):
         raise FailedPrecondition("the service has no previous settings")
     changed = difference(
@@ -178,19 +183,19 @@ def _roll_back(cluster: Cluster, service: Json, value: str) -> Plan:
     return Plan(("service", "rollback", service["Spec"]["Name"]), effect, flags=flags)
 
 
-def _promote(cluster: Cluster, service: Json, value: str) -> Plan:
+def _promote(cluster: Cluster, service: api.Service, value: str) -> Plan:
     if not service.get("Canary"):
         raise FailedPrecondition("the service has no canary any more")
     effect = f"Skips the remaining steps: new tasks replace all old ones. {errors_text(service['Canary'])}"
     return Plan(("service", "promote", service["Spec"]["Name"]), effect, flags=_DETACH)
 
 
-def _rebalance(cluster: Cluster, service: Json, value: str) -> Plan:
+def _rebalance(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = "Moves tasks from full nodes to emptier ones, one at a time."
     return Plan(("service", "rebalance", service["Spec"]["Name"]), effect, flags=_DETACH)
 
 
-def _remove(cluster: Cluster, service: Json, value: str) -> Plan:
+def _remove(cluster: Cluster, service: api.Service, value: str) -> Plan:
     now = cluster.status_of(service)["Running"]
     effect = f"Stops {now} {pluralize(now, 'task')} and deletes the service with its settings."
     if sidecars := sidecar_names(cluster, service):
@@ -198,7 +203,7 @@ def _remove(cluster: Cluster, service: Json, value: str) -> Plan:
     return Plan(("service", "rm", service["Spec"]["Name"]), effect, is_risky=True)
 
 
-def _drain(cluster: Cluster, node: Json, value: str) -> Plan:
+def _drain(cluster: Cluster, node: api.Node, value: str) -> Plan:
     tasks = _tasks_on(cluster, node["ID"])
     stuck = sorted(
         cluster.services[service_id]["Spec"]["Name"]
@@ -222,7 +227,7 @@ def _drain(cluster: Cluster, node: Json, value: str) -> Plan:
     return _with_volumes(cluster, node, drain, moves_volumes=bool(value))
 
 
-def _with_volumes(cluster: Cluster, node: Json, drain: Plan, moves_volumes: bool) -> Plan:
+def _with_volumes(cluster: Cluster, node: api.Node, drain: Plan, moves_volumes: bool) -> Plan:
     """Return the plan for a drain with its effect on the node's volumes."""
     volumes = [volume for volume in volumes_on(cluster, node["ID"]) if volume["Placement"] != Policy.ANY]
     if not volumes:
@@ -232,48 +237,47 @@ def _with_volumes(cluster: Cluster, node: Json, drain: Plan, moves_volumes: bool
         note = f"Moves {names} to other nodes. Tasks keep running until most of their data is copied."
         *command, reference = drain.command
         return replace(drain, command=(*command, "--move-volumes", reference), flags=_DETACH, notes=[note])
-    response = cluster.responses.get(_drain_of(node["ID"]))
+    response = cluster.response(_drain_of(node["ID"]))
     notes = response["Drain"] if response else ["It was not checked what happens to the node's volumes."]
     has_users = any(volume["Services"] and volume["Placement"] != Policy.MOVE for volume in volumes)
     return replace(drain, is_risky=drain.is_risky or has_users, notes=notes)
 
 
-def _drain_of(node_id: str) -> str:
+def _drain_of(node_id: str) -> ApiPath[api.VolumeNotes]:
     """Return the path of the API's call that describes what a drain means for volumes."""
-    return f"/pyswarm/nodes/{node_id}/volumes"
+    return ApiPath(f"/pyswarm/nodes/{node_id}/volumes")
 
 
-def _activate(cluster: Cluster, node: Json, value: str) -> Plan:
+def _activate(cluster: Cluster, node: api.Node, value: str) -> Plan:
     return _availability(cluster, node, "active", "The node accepts new tasks. Running tasks stay where they are.")
 
 
-def _availability(cluster: Cluster, node: Json, value: str, effect: str, is_risky: bool = False) -> Plan:
+def _availability(cluster: Cluster, node: api.Node, value: str, effect: str, is_risky: bool = False) -> Plan:
     names = [node_name(cluster.nodes, node_id) for node_id in cluster.nodes]
     name = node_name(cluster.nodes, node["ID"])
     reference = name if names.count(name) == 1 else node["ID"]
     return Plan(("node", "update", "--availability", value, reference), effect, is_risky)
 
 
-_PLANS: Mapping[tuple[str, str], Callable[[Cluster, Json, str], Plan]] = {
-    ("services", "scale"): _scale,
-    ("services", "range"): _change_range,
-    ("services", "run"): _run_now,
-    ("services", "pause"): _pause,
-    ("services", "resume"): _resume,
-    ("services", "image"): _change_image,
-    ("services", "restart"): _restart,
-    ("services", "rollback"): _roll_back,
-    ("services", "promote"): _promote,
-    ("services", "rebalance"): _rebalance,
-    ("services", "remove"): _remove,
-    ("nodes", "drain"): _drain,
-    ("nodes", "activate"): _activate,
+_OF_NODES = {"drain": _drain, "activate": _activate}
+_OF_SERVICES = {
+    "scale": _scale,
+    "range": _change_range,
+    "run": _run_now,
+    "pause": _pause,
+    "resume": _resume,
+    "image": _change_image,
+    "restart": _restart,
+    "rollback": _roll_back,
+    "promote": _promote,
+    "rebalance": _rebalance,
+    "remove": _remove,
 }
 
 
-def _replacement(cluster: Cluster, service: Json) -> str:
+def _replacement(cluster: Cluster, own: api.Service) -> str:
     """Return how an update replaces the tasks."""
-    own = service
+    service: api.Service | None = own
     if main := main_of(own["Spec"]):
         service = cluster.service_named(main)  # its settings decide how the group is replaced
     if service is None:
@@ -294,7 +298,7 @@ def _replacement(cluster: Cluster, service: Json) -> str:
     return f"Replaces {total} {pluralize(total, 'task')}, {pace}{order}.{others}"
 
 
-def _has_one_writer(volume: Json) -> bool:
+def _has_one_writer(volume: api.Volume) -> bool:
     """Return whether the volume makes an update stop the old task first."""
     return Policy(volume["Placement"]).waits and settings_of(volume["Labels"]).sharing is Sharing.ONE
 
@@ -307,7 +311,7 @@ def _tasks_on(cluster: Cluster, node_id: str) -> Counter[str]:
 
 def _has_other_node(cluster: Cluster, service_id: str, node_id: str) -> bool:
     """Return whether another node can run a task of the service. If that is unknown, return True."""
-    explanation = cluster.responses.get(explanation_of(service_id))
+    explanation = cluster.response(explanation_of(service_id))
     if explanation is None:
         return True
     return any(node["ID"] != node_id and not node["Objections"] for node in explanation["Nodes"])

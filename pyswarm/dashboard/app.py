@@ -2,7 +2,6 @@
 
 import time
 from importlib.resources import files
-from typing import Any
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
@@ -121,7 +120,7 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
     response.headers.update(_HEADERS)
 
 
-async def _read_object(request: web.Request) -> dict[str, Any]:
+async def _read_object(request: web.Request) -> dict[str, object]:
     body = await read_body(request)
     if not isinstance(body, dict):
         raise InvalidArgument("the request must be a JSON object")

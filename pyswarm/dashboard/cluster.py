@@ -2,28 +2,31 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TypeVar, cast
 
-Json = Any
-_UNKNOWN = {"Phase": "starting", "Running": 0, "Desired": 0, "Completed": 0, "Done": 0, "Total": 0}
+from pyswarm.client.connection import ApiPath
+from pyswarm.common import api
+
+T = TypeVar("T")
+_UNKNOWN: api.ServiceStatus = {"Phase": "starting", "Running": 0, "Desired": 0, "Completed": 0, "Done": 0, "Total": 0}
 
 
 @dataclass
 class Cluster:
     """Unless a comment names other keys, the keys of the mappings are IDs."""
 
-    services: dict[str, Json] = field(default_factory=dict)
-    nodes: dict[str, Json] = field(default_factory=dict)
-    networks: dict[str, Json] = field(default_factory=dict)
-    volumes: dict[str, Json] = field(default_factory=dict)
-    paths: dict[str, Json] = field(default_factory=dict)
-    images: dict[str, Json] = field(default_factory=dict)
-    tasks: dict[str, Json] = field(default_factory=dict)
-    tasks_of: dict[str, dict[str, Json]] = field(default_factory=dict)
+    services: dict[str, api.Service] = field(default_factory=dict)
+    nodes: dict[str, api.Node] = field(default_factory=dict)
+    networks: dict[str, api.Network] = field(default_factory=dict)
+    volumes: dict[str, api.Volume] = field(default_factory=dict)
+    paths: dict[str, api.HostPath] = field(default_factory=dict)
+    images: dict[str, api.Image] = field(default_factory=dict)
+    tasks: dict[str, api.ShortTask] = field(default_factory=dict)
+    tasks_of: dict[str, dict[str, api.ShortTask]] = field(default_factory=dict)
     """The tasks of each service, by the service's ID."""
-    statuses: dict[str, Json] = field(default_factory=dict)
+    statuses: dict[str, api.ServiceStatus] = field(default_factory=dict)
     """The statuses that the managers compute, by the service's ID."""
-    responses: dict[str, Json] = field(default_factory=dict)
+    responses: dict[str, object] = field(default_factory=dict)
     """Answers of the API that only some pages need, by the path of the call."""
     digests: dict[str, str] = field(default_factory=dict)
     """Maps a service's image, with its tag and digest, to the digest that the tag has in its registry now."""
@@ -41,13 +44,17 @@ class Cluster:
     _ids: dict[str, str] = field(default_factory=dict, init=False, compare=False)
     """A cache for `service_named`."""
 
-    def service_named(self, name: str) -> Json:
+    def service_named(self, name: str) -> api.Service | None:
         """Return the service with this name in any case, or None."""
         if self._ids.get(name.lower()) not in self.services:
             self._ids = {item["Spec"]["Name"].lower(): item["ID"] for item in self.services.values()}
         return self.services.get(self._ids.get(name.lower(), ""))
 
-    def status_of(self, service: Json) -> Json:
+    def response(self, path: ApiPath[T]) -> T | None:
+        """Return the response to GET `path`, or None if it has not been read yet."""
+        return cast("T | None", self.responses.get(path))
+
+    def status_of(self, service: api.Service) -> api.ServiceStatus:
         """Return the service's status. That of a new service may not have been read yet."""
         return self.statuses.get(service["ID"], _UNKNOWN)
 
@@ -56,7 +63,7 @@ class Cluster:
         """The names of the networks by their IDs."""
         return {network_id: network["Name"] for network_id, network in self.networks.items()}
 
-    def put_tasks(self, tasks: Iterable[Json]) -> None:
+    def put_tasks(self, tasks: Iterable[api.ShortTask]) -> None:
         for task in tasks:
             self.tasks[task["ID"]] = task
             self.tasks_of.setdefault(task["ServiceID"], {})[task["ID"]] = task

@@ -2,17 +2,17 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any
+from typing import TypeVar
 
 import aiohttp
 
 from core.errors import Unavailable
-from pyswarm.client.connection import API_VERSION, reason_of, shown_parameter
+from pyswarm.client.connection import API_VERSION, ApiPath, Query, reason_of, shown_parameter
 from pyswarm.client.errors import ApiError
 
-Json = Any
+T = TypeVar("T")
 _ANSWER_SECONDS = 30.0
 _ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 
@@ -33,10 +33,11 @@ class Daemon:
         if self._session is not None:
             await self._session.close()
 
-    async def get(self, path: str, query: Mapping[str, Json] | None = None) -> Json:
-        return json.loads(await self.read(path, query))
+    async def get(self, path: ApiPath[T], query: Query = None) -> T:
+        found: T = json.loads(await self.read(path, query))
+        return found
 
-    async def read(self, path: str, query: Mapping[str, Json] | None = None) -> bytes:
+    async def read(self, path: str, query: Query = None) -> bytes:
         """Return the response to GET `path` as it was sent."""
         try:
             async with asyncio.timeout(_ANSWER_SECONDS), self._request(path, query) as response:
@@ -44,7 +45,7 @@ class Daemon:
         except _ERRORS as error:
             raise _unavailable(error) from None
 
-    async def stream(self, path: str, query: Mapping[str, Json] | None = None) -> AsyncIterator[bytes]:
+    async def stream(self, path: str, query: Query = None) -> AsyncIterator[bytes]:
         """Yield the parts of a response that may have no end."""
         try:
             async with self._request(path, query) as response:
@@ -53,7 +54,7 @@ class Daemon:
         except _ERRORS as error:
             raise _unavailable(error) from None
 
-    async def lines(self, path: str, query: Mapping[str, Json] | None = None) -> AsyncIterator[Json]:
+    async def lines(self, path: ApiPath[T], query: Query = None) -> AsyncIterator[T]:
         """Yield the JSON value of each line of a response that may have no end."""
         rest = b""
         async for part in self.stream(path, query):
@@ -62,7 +63,7 @@ class Daemon:
                 yield json.loads(line)
 
     @asynccontextmanager
-    async def _request(self, path: str, query: Mapping[str, Json] | None) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def _request(self, path: str, query: Query) -> AsyncIterator[aiohttp.ClientResponse]:
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 connector=aiohttp.UnixConnector(self._socket_path, limit=0), timeout=aiohttp.ClientTimeout(total=None)

@@ -8,17 +8,19 @@ from contextlib import asynccontextmanager, suppress
 
 from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
-from pyswarm.client.connection import path_to
+from pyswarm.client.connection import ApiPath, Query, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError, reason_in
 from pyswarm.client.progress.older_daemons import counts_from
 from pyswarm.client.texts.volumes import is_active
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.logs import read_log
 from pyswarm.dashboard.meter import Meter
 from pyswarm.dashboard.registry import Registry
 from pyswarm.dashboard.responses import Responses
 from pyswarm.dashboard.usage import Usage
+from pyswarm.dashboard.views.parts import View
 
 _RETRY_SECONDS = 1.0
 _LIST_SECONDS = 5.0
@@ -32,8 +34,9 @@ _USAGE_SECONDS = 5
 """Seconds between two measurements of services and nodes."""
 _LINGER_SECONDS = 30.0
 """How long updates continue after the last viewer has left, so that a reloaded page is up to date at once."""
+_INFO = ApiPath[api.Info]("/info")
 _SWARM = {"filters": {"scope": ["swarm"]}}
-_LISTS: dict[str, tuple[str, Json, str]] = {
+_LISTS: dict[str, tuple[str, Query, str]] = {
     "services": ("/services", None, "ID"),
     "nodes": ("/nodes", None, "ID"),
     "networks": ("/networks", _SWARM, "Id"),
@@ -95,12 +98,12 @@ class Follower:
         Raise InvalidArgument if `collection` is not `services`, `nodes` or `stacks`. Also raise the errors of Daemon.
         """
         if collection == "stacks":
-            path = path_to("/pyswarm/stacks", item_id) + "/releases"
+            path = ApiPath[list[api.Release]](path_to("/pyswarm/stacks", item_id) + "/releases")
             self.cluster.responses[path] = await self._daemon.get(path)
             return
         if collection not in ("services", "nodes"):
             raise InvalidArgument("only services, nodes and stacks can be changed")
-        found = await self._daemon.get(path_to(f"/{collection}", item_id))
+        found = await self._daemon.get(ApiPath[api.Service | api.Node](path_to(f"/{collection}", item_id)))
         getattr(self.cluster, collection)[found["ID"]] = found
         await self._read_statuses()
 
@@ -113,7 +116,7 @@ class Follower:
         """Return a meter. New figures increase `version`, like a change of the cluster."""
         return Meter(self._daemon, self._announce)
 
-    def read_log(self, path: str, is_framed: bool) -> AsyncIterator[list[Json]]:
+    def read_log(self, path: str, is_framed: bool) -> AsyncIterator[list[View]]:
         """Yield new lines of a log (see `logs.read_log`)."""
         return read_log(self._daemon, self.cluster, path, is_framed)
 
@@ -153,14 +156,14 @@ class Follower:
 
     async def _read_changes(self) -> None:
         """Read the tasks and their changes until the stream ends."""
-        cluster, beginning = self.cluster, list[Json]()
+        cluster, beginning = self.cluster, list[api.ShortTask]()
         is_complete = False
-        async for line in self._daemon.lines("/pyswarm/watch", {"follow": True}):
+        async for line in self._daemon.lines(ApiPath[api.Changes]("/pyswarm/watch"), {"follow": True}):
             if not is_complete:
                 beginning += line.get("Tasks", ())
                 is_complete = line.get("Complete", False)
                 if is_complete:
-                    cluster.own_id = (await self._daemon.get("/info"))["Swarm"]["NodeID"]
+                    cluster.own_id = (await self._daemon.get(_INFO))["Swarm"]["NodeID"]
                     cluster.clear_tasks()
                     cluster.put_tasks(beginning)
                     self._outdated.set()
@@ -210,12 +213,13 @@ class Follower:
             if error.status != NOT_FOUND:
                 raise
             self.cluster.has_findings = False
-            statuses = {item["ID"]: counts_from(item) for item in await self._daemon.get("/services", {"status": True})}
+            services = await self._daemon.get(ApiPath[list[api.Service]]("/services"), {"status": True})
+            statuses = {item["ID"]: counts_from(item) for item in services}
             if statuses != self.cluster.statuses:
                 self.cluster.statuses = statuses
                 self._announce()
 
-    async def _read_list(self, name: str, path: str, query: Json, key: str) -> None:
+    async def _read_list(self, name: str, path: str, query: Query, key: str) -> None:
         data = await self._daemon.read(path, query)
         if self._lists.get(name) != data:
             self._lists[name] = data
@@ -227,7 +231,7 @@ class Follower:
         cluster, reason = self.cluster, reason_in(error)
         self._working[part] = False
         with suppress(PyswarmError):
-            swarm = (await self._daemon.get("/info"))["Swarm"]
+            swarm = (await self._daemon.get(_INFO))["Swarm"]
             if not swarm["ControlAvailable"]:
                 cluster.managers = [peer["Addr"].rpartition(":")[0] for peer in swarm["RemoteManagers"] or ()]
         if cluster.lost_at is None or cluster.lost_reason != reason:

@@ -9,17 +9,16 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 
-from aiohttp import WSMessage, WSMsgType, web
+from aiohttp import WSMsgType, web
 
 from core.errors import PyswarmError
 from core.logs import logger
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.common.http import as_json
 from pyswarm.dashboard.access import Access
-from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.views.pages import image_to_look_up, read_page, reads_for, usage_query, view_of
-from pyswarm.dashboard.views.parts import Context, Page
+from pyswarm.dashboard.views.parts import Context, Page, View, views_in
 
 MAX_TABS = 32
 _KEY_SECONDS = 5.0
@@ -89,7 +88,7 @@ class Tabs:
             await socket.close()
 
 
-async def _read_first(socket: web.WebSocketResponse) -> dict[str, Json]:
+async def _read_first(socket: web.WebSocketResponse) -> dict[str, object]:
     """Return the first message, or an empty object if it is damaged or late."""
     with suppress(TimeoutError, ValueError, TypeError):
         # The timeout of `receive_str` would begin again with each ping.
@@ -113,7 +112,7 @@ class _Tab:
         """Measures the tasks that the page shows."""
         self._image = ""
         """The image that was looked up in its registry when the page was opened."""
-        self._log: Json = None
+        self._log: View | None = None
         """The part of the view that shows a log, if any."""
         self._reading_log: asyncio.Task[None] | None = None
 
@@ -122,18 +121,17 @@ class _Tab:
         sending = asyncio.create_task(self._keep_sending())
         try:
             async for message in self._socket:
-                self._receive(message)
+                if message.type is WSMsgType.TEXT:
+                    self._receive(message.data)
         finally:
             sending.cancel()
             self._follow_log(None)
             self._meter.measure(None)
             await asyncio.gather(sending, return_exceptions=True)
 
-    def _receive(self, message: WSMessage) -> None:
-        if message.type is not WSMsgType.TEXT:
-            return
+    def _receive(self, text: str) -> None:
         with suppress(ValueError, TypeError, KeyError):
-            self._page = read_page(str(json.loads(message.data)["page"]))
+            self._page = read_page(str(json.loads(text)["page"]))
             self._tabs.admits(self._key)
             self._turned.set()
 
@@ -163,7 +161,7 @@ class _Tab:
             if data != sent:
                 await self._socket.send_str(f'{{"now":{time.time():.3f},"view":{data.decode()}}}')
                 sent = data
-            self._follow_log(next((part for part in view["parts"] if part["kind"] == "log"), None))
+            self._follow_log(next((part for part in views_in(view, "parts") if part["kind"] == "log"), None))
             self._meter.measure(usage_query(page, follower.cluster, view))
             await self._wait(version, max(_MIN_SECONDS, spent * self._tabs.count / _CPU_SHARE))
 
@@ -190,7 +188,7 @@ class _Tab:
             changed.cancel()
             turned.cancel()
 
-    def _follow_log(self, part: Json) -> None:
+    def _follow_log(self, part: View | None) -> None:
         """Send the lines of the log that the view shows. Without `part`, send no more lines."""
         if part == self._log:
             return
@@ -199,7 +197,7 @@ class _Tab:
             self._reading_log.cancel()
         self._reading_log = None if part is None else asyncio.create_task(self._send_log(part))
 
-    async def _send_log(self, part: Json) -> None:
+    async def _send_log(self, part: View) -> None:
         """Send the log until its service or task is removed.
 
         After other errors, begin again. Show each error once.
@@ -209,7 +207,7 @@ class _Tab:
             while True:
                 try:
                     await self._send_lines([], first=True)
-                    async for lines in self._follower.read_log(part["path"], is_framed=not part["terminal"]):
+                    async for lines in self._follower.read_log(str(part["path"]), is_framed=not part["terminal"]):
                         await self._send_lines(lines)
                     return
                 except PyswarmError as error:
@@ -220,6 +218,6 @@ class _Tab:
                     shown.add(error.message)
                 await asyncio.sleep(_RETRY_SECONDS)
 
-    async def _send_lines(self, lines: list[Json], first: bool = False) -> None:
+    async def _send_lines(self, lines: list[View], first: bool = False) -> None:
         """Send lines of the log. `first` means that the log begins again with old lines."""
         await self._socket.send_str(as_json({"log": {"first": first, "lines": lines}}).decode())

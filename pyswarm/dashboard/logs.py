@@ -8,8 +8,9 @@ from core.errors import Unavailable
 from core.text import printable
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.log_lines import Details, split
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
+from pyswarm.dashboard.views.parts import View
 from pyswarm.dashboard.views.tasks import name_of, node_name
 
 TAIL = 1000
@@ -21,7 +22,7 @@ _ERROR = error_text("").strip()
 """If an error ends a log without frames, the last line begins with this text."""
 
 
-async def read_log(daemon: Daemon, cluster: Cluster, path: str, is_framed: bool) -> AsyncIterator[list[Json]]:
+async def read_log(daemon: Daemon, cluster: Cluster, path: str, is_framed: bool) -> AsyncIterator[list[View]]:
     """Yield the old lines of the log at `path` of the API, then new lines until its service or task is removed.
 
     `is_framed` is false for tasks with a terminal. Raises the errors of Daemon, and Unavailable if the daemon ends the
@@ -40,7 +41,7 @@ async def read_log(daemon: Daemon, cluster: Cluster, path: str, is_framed: bool)
             raise Unavailable(_shown(errors[0]))
 
 
-def _lines(cluster: Cluster, found: list[tuple[int, bytes]]) -> Iterator[Json]:
+def _lines(cluster: Cluster, found: list[tuple[int, bytes]]) -> Iterator[View]:
     for stream, data in found:
         line = split(data, has_timestamp=True)
         details = Details.of(line.details)

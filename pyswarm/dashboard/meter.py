@@ -1,10 +1,11 @@
 """Reads the CPU and memory in use. The nodes measure only while somebody looks at the figures."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from core.errors import PyswarmError
-from pyswarm.dashboard.cluster import Json
+from pyswarm.client.connection import ApiPath
+from pyswarm.common import api
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.usage import NO_USAGE, read_usage
 
@@ -18,10 +19,10 @@ class Meter:
         self.usage = NO_USAGE
         self._daemon = daemon
         self._announce = announce
-        self._query: Json = None
+        self._query: Mapping[str, object] | None = None
         self._reading: asyncio.Task[None] | None = None
 
-    def measure(self, query: Json) -> None:
+    def measure(self, query: Mapping[str, object] | None) -> None:
         """Read the figures for `query` (see `/pyswarm/stats`) from now on. For None, read nothing."""
         if query == self._query:
             return
@@ -30,10 +31,10 @@ class Meter:
             self._reading.cancel()
         self._reading = None if query is None else asyncio.create_task(self._read(query))
 
-    async def _read(self, query: Json) -> None:
+    async def _read(self, query: Mapping[str, object]) -> None:
         while True:
             try:
-                async for line in self._daemon.lines("/pyswarm/stats", {**query, "stream": True}):
+                async for line in self._daemon.lines(ApiPath[api.Stats]("/pyswarm/stats"), {**query, "stream": True}):
                     self.usage = read_usage(line)
                     self._announce()
             except PyswarmError:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from core.errors import PyswarmError
+from pyswarm.client.connection import ApiPath
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 
@@ -51,7 +52,7 @@ class Responses:
     async def _read(self, path: str) -> float:
         begin = time.monotonic()
         with suppress(PyswarmError):
-            response = await self._daemon.get(path)
+            response = await self._daemon.get(ApiPath[object](path))
             if response != self._cluster.responses.get(path):
                 self._cluster.responses[path] = response
                 self._announce()

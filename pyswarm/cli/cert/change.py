@@ -9,10 +9,11 @@ from pyswarm.cli.cert.show import CERTIFICATES, names_argument
 from pyswarm.cli.output.printing import print_text, remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.formatting import local_time
 from pyswarm.client.retry import across_restarts
+from pyswarm.common import api
 
 _ROOT = "@root"
 _POLL_INTERVAL = 0.2
@@ -52,11 +53,13 @@ def renew(client: Client, names: tuple[str, ...], detach: bool) -> None:
     fail_if(for_each(names, renew_one))
 
 
-def _wait_for_chain(client: Client, name: str, former: str = "") -> Json:
+def _wait_for_chain(client: Client, name: str, former: str = "") -> api.Certificate:
     """Return the certificate when it has another chain than `former`. Raise OperationFailed if the attempt fails."""
     advice = "The cluster continues to get the certificate. See `pyswarm cert ls`."
     while True:
-        certificate: Json = across_restarts(lambda: client.get(path_to(CERTIFICATES, name)), advice, Console().warn)
+        certificate: api.Certificate = across_restarts(
+            lambda: client.get(path_to(CERTIFICATES, name)), advice, Console().warn
+        )
         if certificate["Chain"] != former:
             return certificate
         if certificate["Error"] or certificate["State"] == "unused":

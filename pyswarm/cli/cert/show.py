@@ -1,7 +1,8 @@
 """`cert ls` and `cert inspect`."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from typing import Literal
 
 import click
 
@@ -17,16 +18,22 @@ from pyswarm.cli.parsing.options import (
     no_trunc_option,
     pretty_option,
 )
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.formatting import ago, ellipsis, local_time, seconds_of
+from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
 
-CERTIFICATES = "/pyswarm/certificates"
+CERTIFICATES = ApiPath[list[api.Certificate]]("/pyswarm/certificates")
 _LIST_WIDTH = 40
 _HEADINGS = {name: name.upper() for name in ("Name", "Hosts", "Issuer", "State", "Expires", "Renews")}
 _HEADINGS["UsedBy"] = "USED BY"
 _LISTING = Listing(_HEADINGS, raw={name.lower(): name for name in _HEADINGS}, quiet="{{.Name}}")
-_TIMES = {"NotBefore": "Valid from", "NotAfter": "Expires", "RenewAt": "Renews", "NextAttempt": "Next attempt"}
+_TIMES: Mapping[Literal["NotBefore", "NotAfter", "RenewAt", "NextAttempt"], str] = {
+    "NotBefore": "Valid from",
+    "NotAfter": "Expires",
+    "RenewAt": "Renews",
+    "NextAttempt": "Next attempt",
+}
 
 names_argument = click.argument(
     "names",
@@ -53,9 +60,11 @@ def list_certificates(
         print_warnings(f"{item['Name']}: {item['Error']}" for item in found if item["Error"] and item["UsedBy"])
 
 
-def _row(certificate: Json, now: float, is_short: bool) -> Row:
-    lists = {name: ", ".join(certificate[name]) or "-" for name in ("Hosts", "UsedBy")}
-    renews = max(filter(None, map(certificate.get, ("RenewAt", "NextAttempt"))), key=seconds_of, default=None)
+def _row(certificate: api.Certificate, now: float, is_short: bool) -> Row:
+    lists = {"Hosts": ", ".join(certificate["Hosts"]) or "-", "UsedBy": ", ".join(certificate["UsedBy"]) or "-"}
+    renews = max(
+        filter(None, (certificate.get("RenewAt"), certificate.get("NextAttempt"))), key=seconds_of, default=None
+    )
     return Row(
         ID=certificate["ID"],
         Name=certificate["Name"],
@@ -83,7 +92,7 @@ def inspect(client: Client, names: tuple[str, ...], template: str, pretty: bool)
     inspect_each(names, lambda name: client.get(path_to(CERTIFICATES, name)), template, _lines, pretty)
 
 
-def _lines(certificate: Json) -> Iterator[str]:
+def _lines(certificate: api.Certificate) -> Iterator[str]:
     values = {
         "Name": certificate["Name"],
         "State": certificate["State"],

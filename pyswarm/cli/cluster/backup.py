@@ -17,9 +17,10 @@ from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
 from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join
 from pyswarm.cli.parsing.commands import command
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import ApiError
 from pyswarm.client.inputs.files import read_line, read_text
+from pyswarm.common import api
 
 _HEADER = "X-Pyswarm-Passphrase"
 
@@ -99,9 +100,9 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
         )
 
 
-def _own_images(client: Client) -> list[Json]:
+def _own_images(client: Client) -> list[api.Image]:
     """Return the images that only users can replace."""
-    images = client.get("/pyswarm/images") if client.feature_level() >= SINCE else ()
+    images = client.get(ApiPath[list[api.Image]]("/pyswarm/images")) if client.feature_level() >= SINCE else ()
     return [image for image in images if not is_replaceable(image["Labels"])]
 
 

@@ -4,18 +4,20 @@ import hashlib
 import shutil
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Literal
 
 import click
 
 from core.words import absent_nodes
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import PERIOD
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.inputs.files import read_text
 from pyswarm.client.retry import INTERVAL, across_restarts
+from pyswarm.common import api
 
 _CONTINUES = (
     "The rotation continues. When it has ended, `pyswarm node ls --format '{{.Hostname}} {{.TLSStatus}}'` shows "
@@ -32,7 +34,7 @@ _FILE = click.Path(path_type=Path)
 @click.option("-d", "--detach", is_flag=True, help="Do not wait until all nodes use the new root certificate.")
 @click.option("-q", "--quiet", is_flag=True, help="Suppress progress output.")
 @click.pass_obj
-def authority(client: Client, /, rotate: bool, detach: bool, quiet: bool, **given: Any) -> None:
+def authority(client: Client, /, rotate: bool, detach: bool, quiet: bool, **given: FlagValue) -> None:
     current = client.get("/swarm")
     if not rotate:
         for name, value in given.items():
@@ -58,7 +60,7 @@ def authority(client: Client, /, rotate: bool, detach: bool, quiet: bool, **give
         click.echo(_trust_root(client.get("/swarm")), nl=False)
 
 
-def _with_root(spec: Json, cert: Path | None, key: Path | None) -> Json:
+def _with_root(spec: api.ClusterSpec, cert: Path | None, key: Path | None) -> api.ClusterSpec:
     config = spec.setdefault("CAConfig", {})
     config["SigningCACert"] = read_text(cert) if cert is not None else ""
     config["SigningCAKey"] = read_text(key) if key is not None else ""
@@ -85,14 +87,14 @@ def _wait(client: Client, quiet: bool) -> None:
         time.sleep(INTERVAL)
 
 
-def progress(swarm: Json, nodes: list[Json]) -> tuple[list[str], bool]:
+def progress(swarm: api.Swarm, nodes: list[api.Node]) -> tuple[list[str], bool]:
     """Return the progress in Docker's words, and whether the rotation is complete.
 
     If the rotation waits for nodes that are down, the last line names them.
     """
     desired, rotating = swarm["TLSInfo"], swarm["RootRotationInProgress"]
     infos = {node["ID"]: (node.get("Description") or {}).get("TLSInfo") or {} for node in nodes}
-    issuer = ("CertIssuerSubject", "CertIssuerPublicKey")
+    issuer: Sequence[Literal["CertIssuerSubject", "CertIssuerPublicKey"]] = ("CertIssuerSubject", "CertIssuerPublicKey")
     certified = {key for key, info in infos.items() if all(info.get(name) == desired[name] for name in issuer)}
     trusting = {key for key, info in infos.items() if not rotating and info.get("TrustRoot") == desired["TrustRoot"]}
     lines = [
@@ -108,5 +110,5 @@ def progress(swarm: Json, nodes: list[Json]) -> tuple[list[str], bool]:
     return lines, not rotating and len(finished) == len(nodes)
 
 
-def _trust_root(swarm: Json) -> str:
-    return str(swarm["TLSInfo"]["TrustRoot"])
+def _trust_root(swarm: api.Swarm) -> str:
+    return swarm["TLSInfo"]["TrustRoot"]

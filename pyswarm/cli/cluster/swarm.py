@@ -3,11 +3,10 @@
 import shlex
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import chain
 from pathlib import Path
-from typing import Any, TypeVar
 
 import click
 from click.core import ParameterSource
@@ -32,19 +31,20 @@ from pyswarm.cli.cluster.unlock import print_unlock_key
 from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
 from pyswarm.cli.output.printing import print_text, print_warnings
-from pyswarm.cli.parsing.commands import Group, command
+from pyswarm.cli.parsing.commands import F, FlagValue, Group, command
 from pyswarm.cli.parsing.host import require_linux, require_one_node
 from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero, with_named_fields
 
 STDIN = "-"
 _PROGRESS_INTERVAL = 2.0
 """Seconds between two updates of a join's progress."""
-F = TypeVar("F", bound=Callable[..., Any])
 
 swarm = Group(
     "swarm",
@@ -131,15 +131,16 @@ def _setting_options(function: F) -> F:
     return function
 
 
-def _with_settings(client: Client, spec: Json, given: dict[str, Any]) -> Json:
+def _with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagValue]) -> api.ClusterSpec:
     """Write the settings that are not None into `spec`, and return it."""
     if (
         given["release_policy"] == releases.SAFE or given["release_history"]
     ) and client.feature_level() < releases.SINCE:
         raise click.ClickException("the daemon has no releases: update pyswarm, and restart the daemon")
+    fields = with_named_fields(spec)
     for name, _, section, field, _ in _SETTINGS:
         if given[name] is not None:
-            (spec.setdefault(section, {}) if section else spec)[field] = given[name]
+            (fields.setdefault(section, {}) if section else fields)[field] = given[name]
     return spec
 
 
@@ -210,7 +211,7 @@ def init(
     force_new_cluster: bool,
     autolock: bool,
     encrypt_networks: bool,
-    **settings: Any,
+    **settings: FlagValue,
 ) -> None:
     if ssh is not None:
         from pyswarm.cli.cluster.hosts import init_through_ssh
@@ -220,12 +221,13 @@ def init(
     if package is not None or context_name is not None:
         raise click.UsageError("--package and --context-name need --ssh")
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
-    ensure_daemon(ctx.obj, executor)
-    if encrypt_networks and ctx.obj.feature_level() < tunnels.SINCE:
+    client: Client = ctx.obj
+    ensure_daemon(client, executor)
+    if encrypt_networks and client.feature_level() < tunnels.SINCE:
         raise click.ClickException("the daemon cannot encrypt networks: update pyswarm, and restart the daemon")
-    if not ctx.obj.is_remote:
-        warn_about_machine(ctx.obj, data_path_port)
-    node_id = ctx.obj.post(
+    if not client.is_remote:
+        warn_about_machine(client, data_path_port)
+    node_id = client.post(
         "/swarm/init",
         {
             "ListenAddr": "" if keep_listen_addr else listen_addr,
@@ -237,16 +239,14 @@ def init(
             "Availability": availability,
             "ForceNewCluster": force_new_cluster,
             "AutoLockManagers": autolock,
-            "Spec": _with_settings(
-                ctx.obj, {"Labels": {}} | ({"EncryptNetworks": True} if encrypt_networks else {}), settings
-            ),
+            "Spec": _with_settings(client, {"Labels": {}, **omit_zero(EncryptNetworks=encrypt_networks)}, settings),
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
-    print_how_to_join(ctx.obj)
+    print_how_to_join(client)
     if autolock:
-        print_unlock_key(ctx.obj)
-    _print_next_steps(ctx.obj)
+        print_unlock_key(client)
+    _print_next_steps(client)
 
 
 @command("join", "Join a cluster as a worker or manager, depending on the token.")
@@ -363,9 +363,9 @@ def _print_progress(client: Client, done: threading.Event) -> None:
 @click.pass_obj
 def leave(client: Client, force: bool) -> None:
     require_one_node(client, "leave")
-    response = client.post("/swarm/leave", query={"force": force})
+    response = client.post(ApiPath[api.Warnings | None]("/swarm/leave"), query={"force": force})
     click.echo("Node left the swarm.")
-    for warning in (response or {}).get("Warnings", ()):
+    for warning in (response or {}).get("Warnings") or ():
         print_text(f"WARNING: {warning}", err=True)
 
 
@@ -379,20 +379,21 @@ def leave(client: Client, force: bool) -> None:
 )
 @_setting_options
 @click.pass_context
-def update(ctx: click.Context, /, autolock: bool | None, **settings: Any) -> None:
+def update(ctx: click.Context, /, autolock: bool | None, **settings: FlagValue) -> None:
     if autolock is None and all(value is None for value in settings.values()):
         click.echo(ctx.get_help())
         return
-    current = ctx.obj.get("/swarm")
-    spec = _with_settings(ctx.obj, current["Spec"], settings)
+    client: Client = ctx.obj
+    current = client.get("/swarm")
+    spec = _with_settings(client, current["Spec"], settings)
     encryption = spec.setdefault("EncryptionConfig", {})
     was_locked = encryption.get("AutoLockManagers", False)
     if autolock is not None:
         encryption["AutoLockManagers"] = autolock
-    ctx.obj.post("/swarm/update", spec, {"version": current["Version"]["Index"]})
+    client.post("/swarm/update", spec, {"version": current["Version"]["Index"]})
     click.echo("Swarm updated.")
     if autolock and not was_locked:
-        print_unlock_key(ctx.obj)
+        print_unlock_key(client)
 
 
 @command("join-token", "Show the command that joins a node. --rotate replaces the token.")

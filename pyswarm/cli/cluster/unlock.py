@@ -6,8 +6,9 @@ import click
 
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.host import require_one_node
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.inputs.files import read_line
+from pyswarm.common import api
 
 
 @command("unlock", "Unlock this manager after a restart.")
@@ -66,7 +67,7 @@ def ask_unlock_key() -> str:
 
 
 def _unlock_key(client: Client) -> str:
-    key = str(client.get("/swarm/unlockkey")["UnlockKey"])
+    key = client.get(ApiPath[api.UnlockKey]("/swarm/unlockkey"))["UnlockKey"]
     if not key:
         raise click.ClickException("no unlock key is set: managers are not locked")
     return key

@@ -13,11 +13,12 @@ from pyswarm.cli.output.printing import confirm, print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import COUNT, POSITIVE_DURATION
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import fail_if
 from pyswarm.client.images.builders import BUILDS
 from pyswarm.client.images.local import name_in_cluster, push_image
 from pyswarm.client.images.upload import IMAGES
+from pyswarm.common import api
 from pyswarm.common.builds.docker import Docker
 
 _WHEN_FREED = (
@@ -69,7 +70,7 @@ def prune(client: Client, keep: int | None, min_age: int | None, dry_run: bool, 
     if not (force or dry_run or confirm("WARNING! This will remove older images that no service or rollback needs.")):
         return
     limits = {name: value for name, value in (("Keep", keep), ("MinAge", min_age)) if value is not None}
-    result = client.post(f"{IMAGES}/prune", {**limits, "DryRun": dry_run})
+    result = client.post(ApiPath[api.PrunedImages](f"{IMAGES}/prune"), {**limits, "DryRun": dry_run})
     if not dry_run:
         client.delete(f"{BUILDS}/pieces")
     if deleted := result["ImagesDeleted"]:

@@ -20,9 +20,10 @@ from pyswarm.cli.parsing.options import (
     no_trunc_option,
     pretty_option,
 )
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.formatting import ago, ellipsis, local_time, natural_sort_key, short_digest
 from pyswarm.client.images.upload import IMAGES
+from pyswarm.common import api
 
 _USERS_WIDTH = 50
 _HEADINGS = {
@@ -32,7 +33,7 @@ _HEADINGS = {
 _LISTING = Listing(_HEADINGS, raw={name.lower(): name for name in ("Reference", *_HEADINGS)}, quiet="{{.Reference}}")
 
 
-def _names_of(image: Json) -> list[str]:
+def _names_of(image: api.Image) -> list[str]:
     """Return the references for completion, with and without the registry."""
     name = image["Name"]
     names = [*(f"{name}:{tag}" for tag in image["Tags"]), f"{name}@{short_digest(image['Digest'])}"]
@@ -44,8 +45,8 @@ images_argument = click.argument(
 )
 
 
-def image_path(reference: str) -> str:
-    return path_to(IMAGES, reference).replace(quote("/", safe=""), "/")
+def image_path(reference: str) -> ApiPath[api.Image]:
+    return ApiPath(path_to(IMAGES, reference).replace(quote("/", safe=""), "/"))
 
 
 @command("ls", "List the images that the cluster stores. COPIES shows the complete copies, and how many are wanted.")
@@ -68,7 +69,7 @@ def list_images(
         print_warnings(image["Problem"] for image in images if image["Problem"])
 
 
-def _row(image: Json, now: float, is_short: bool) -> Row:
+def _row(image: api.Image, now: float, is_short: bool) -> Row:
     users = ", ".join(image["UsedBy"]) or "-"
     row = Row(
         ID=image["ID"],
@@ -86,7 +87,7 @@ def _row(image: Json, now: float, is_short: bool) -> Row:
     return row
 
 
-def _platforms(image: Json) -> str:
+def _platforms(image: api.Image) -> str:
     return ",".join(f"{item.get('OS', '')}/{item.get('Architecture', '')}" for item in image["Platforms"]) or "any"
 
 
@@ -99,7 +100,7 @@ def inspect(client: Client, references: tuple[str, ...], template: str, pretty: 
     inspect_each(references, lambda reference: client.get(image_path(reference)), template, _lines, pretty)
 
 
-def _lines(image: Json) -> Iterator[str]:
+def _lines(image: api.Image) -> Iterator[str]:
     yield f"Reference:\t{image['Reference']}"
     yield f"Tags:\t\t{', '.join(image['Tags']) or '-'}"
     yield f"Platforms:\t{_platforms(image)}"

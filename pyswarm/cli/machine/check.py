@@ -14,7 +14,8 @@ from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import Choice, IntRange, format_option
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
+from pyswarm.common import api
 
 if TYPE_CHECKING:
     from pyswarm.tools.check.findings import Finding
@@ -71,7 +72,7 @@ def check(
     except PyswarmError as error:
         daemon, failure = None, [Finding("node", Status.UNKNOWN, error.message)]
     membership = daemon["Swarm"] if daemon else {}
-    encrypts = encrypt_networks or (membership.get("Cluster") or {}).get("Spec", {}).get("EncryptNetworks", False)
+    encrypts = encrypt_networks or membership.get("Cluster", {}).get("Spec", {}).get("EncryptNetworks", False)
     present = executor_of(daemon) if daemon else stored_executor(state_dir)
     executor = executor or present
     url = engine if executor == DOCKER else None
@@ -83,7 +84,12 @@ def check(
 
 
 async def _findings(
-    remote: str, state_dir: Path, engine: str | None, data_path_port: int | None, membership: Json, encrypts: bool
+    remote: str,
+    state_dir: Path,
+    engine: str | None,
+    data_path_port: int | None,
+    membership: api.SwarmInfo,
+    encrypts: bool,
 ) -> "list[Finding]":
     """Check this machine. If `remote` is given, also check the connection to that node.
 

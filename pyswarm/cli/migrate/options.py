@@ -1,16 +1,15 @@
 """What the commands of `migrate` share."""
 
-from collections.abc import Callable
 from functools import wraps
-from typing import Any
 
 import click
 
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.client.connection import Client
 from pyswarm.client.migration.clusters import connect
 
 
-def pass_clusters(function: Callable[..., None]) -> Callable[..., None]:
+def pass_clusters(function: CommandFunction) -> CommandFunction:
     """Add the flag --engine to a command, and pass the `Clusters` as its first argument."""
 
     @click.option(
@@ -18,7 +17,7 @@ def pass_clusters(function: Callable[..., None]) -> Callable[..., None]:
     )
     @click.pass_obj
     @wraps(function)
-    def with_clusters(client: Client, /, engine: str, **arguments: Any) -> None:
+    def with_clusters(client: Client, /, engine: str, **arguments: FlagValue) -> None:
         function(connect(client, engine), **arguments)
 
     return with_clusters

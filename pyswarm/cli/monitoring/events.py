@@ -12,7 +12,8 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.template import NoValue, Template, Value, dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, parse_moment
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
+from pyswarm.common import api
 
 _FIELDS = {"Scope": "scope", "Time": "time", "TimeNano": "timeNano"}
 """Fields whose name in templates differs from their name in the API's JSON."""
@@ -33,7 +34,7 @@ def events(client: Client, filters: tuple[tuple[str, str], ...], since: str, unt
     }
     parsed = Template(template) if template not in ("", "json") else None
     for line in _lines(client.stream("/events", query)):
-        event = json.loads(line)
+        event: api.Event = json.loads(line)
         if template == "json":
             click.echo(dump_json(event, separators=(",", ":")))
         elif parsed is not None:
@@ -42,7 +43,7 @@ def events(client: Client, filters: tuple[tuple[str, str], ...], since: str, unt
             print_text(event_line(event))
 
 
-def event_line(event: Json) -> str:
+def event_line(event: api.Event) -> str:
     """Return a line like `2026-11-21T08:11:18.773188492+01:00 service update t65s9itzz22h (name=web)`.
 
     The time is in the local time zone.

@@ -7,9 +7,10 @@ from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of
 from pyswarm.cli.service.explain import explain_format_option
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
 from pyswarm.client.texts.findings import ERROR, WARNING, labelled
+from pyswarm.common import api
 
 
 @command("explain", "Show what needs attention in the cluster, and how to fix it.")
@@ -22,7 +23,7 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
     if not everything:
         wanted.setdefault("severity", {ERROR: True, WARNING: True})
     try:
-        found = client.get("/pyswarm/findings", {"filters": wanted})
+        found = client.get(ApiPath[list[api.Finding]]("/pyswarm/findings"), {"filters": wanted})
     except ApiError as error:
         if error.status != NOT_FOUND or error.kind:
             raise
@@ -38,7 +39,7 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
         print_text("no finding matches the filters" if filters else "nothing needs attention")
 
 
-def _with_subject(finding: Json) -> Json:
+def _with_subject(finding: api.Finding) -> api.Finding:
     subject = finding["Subject"]
     name = f"{subject['Type']} {subject.get('Name', '')}".strip()
     if subject["Type"] == "route":

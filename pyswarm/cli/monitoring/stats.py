@@ -5,7 +5,7 @@ import os
 import shutil
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 import click
@@ -16,10 +16,12 @@ from pyswarm.cli.output.printing import Listing
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import natural_sort_key, short_id
+from pyswarm.client.lookups import running_tasks_path
 from pyswarm.client.texts.traffic import error_text, latency_text
+from pyswarm.common import api
 
 _USAGE = {
     "CPUPerc": "CPU %",
@@ -54,7 +56,7 @@ _ROUTES = Listing(
     },
     {},
 )
-_ROUTES_PATH = "/pyswarm/stats/routes"
+_ROUTES_PATH = ApiPath[list[api.RouteTraffic]]("/pyswarm/stats/routes")
 _NO_VALUE = "-"
 _HOME, _CLEAR_LINE, _CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"
 
@@ -94,7 +96,7 @@ def _usage_tables(
     """Yield each table, with lines about the nodes that it lacks. `with_routes` adds a table of routes, if any."""
     listing = _NODES if nodes else _TASKS if targets else _SERVICES
     services = [target for target in targets if "." not in target]
-    tasks = {client.get(path_to("/pyswarm/port-forward", target))[0]["Name"] for target in targets if "." in target}
+    tasks = {client.get(running_tasks_path(target))[0]["Name"] for target in targets if "." in target}
     partly_shown = {_service_of(task) for task in tasks}.difference(services)
     chosen = {"filters": {"service": [*services, *partly_shown]}}
     for found in _results(client.stream("/pyswarm/stats", {"tasks": bool(targets), **chosen, "stream": stream})):
@@ -124,7 +126,7 @@ def _route_tables(
             yield "", [printable(error.message)]
 
 
-def _route_rows(traffic: Json) -> list[Row]:
+def _route_rows(traffic: list[api.RouteTraffic]) -> list[Row]:
     return [
         Row(
             Route=item["Route"],
@@ -142,7 +144,7 @@ def _service_of(task_name: str) -> str:
     return task_name.partition(".")[0]
 
 
-def _results(chunks: Iterator[bytes]) -> Iterator[Json]:
+def _results(chunks: Iterator[bytes]) -> Iterator[api.Stats]:
     """Yield the JSON value of each line."""
     rest = b""
     for chunk in chunks:
@@ -161,11 +163,11 @@ def _screen(lines: Sequence[str], size: os.terminal_size) -> str:
     return _HOME + "".join(f"{_CLEAR_LINE}{line[: size.columns]}\n" for line in lines) + _CLEAR_REST
 
 
-def _missing(node: Json) -> str:
+def _missing(node: api.MissingReport) -> str:
     return printable(f"{node['Hostname']} is not included: {node['Reason']}")
 
 
-def _rows(found: Json, listing: Listing) -> list[Row]:
+def _rows(found: api.Stats, listing: Listing) -> list[Row]:
     if listing is _NODES:
         rows = [_node_row(node) for node in found["Nodes"]]
         return sorted(rows, key=lambda row: natural_sort_key(row["Hostname"]))
@@ -180,7 +182,7 @@ def _rows(found: Json, listing: Listing) -> list[Row]:
     return sorted(rows, key=lambda row: natural_sort_key(row["Name"]))
 
 
-def _usage(item: Mapping[str, Json]) -> dict[str, str]:
+def _usage(item: api.ServiceUsage | api.TaskUsage) -> dict[str, str]:
     limit = item["MemoryLimit"]
     return {
         "Name": item["Name"],
@@ -193,7 +195,7 @@ def _usage(item: Mapping[str, Json]) -> dict[str, str]:
     }
 
 
-def _node_row(node: Mapping[str, Json]) -> Row:
+def _node_row(node: api.NodeUsage) -> Row:
     return Row(
         ID=short_id(node["ID"]),
         Hostname=node["Hostname"],

@@ -11,9 +11,10 @@ from core.units import format_duration
 from pyswarm.cli.output.printing import print_object, print_text
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import inspect_format_option
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import CannotConnect
 from pyswarm.client.formatting import with_own_commands
+from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
 
 _UNSET_PLACEMENT = (
@@ -45,7 +46,7 @@ def info(client: Client, template: str) -> None:
         print_text(warning, err=True)
 
 
-def _lines(found: Json) -> Iterator[str]:
+def _lines(found: api.Info) -> Iterator[str]:
     """Yield the lines of `docker info` that are about the cluster."""
     swarm = found["Swarm"]
     yield f"Name: {found.get('Name', '')}"
@@ -70,15 +71,15 @@ def _lines(found: Json) -> Iterator[str]:
         yield from sorted(f"  {manager['Addr']}" for manager in managers)
 
 
-def _data_path(cluster: Json) -> Iterator[str]:
-    if cluster.get("DefaultAddrPool"):
-        yield f" Default Address Pool: {''.join(f'{pool}  ' for pool in cluster['DefaultAddrPool'])}"
+def _data_path(cluster: api.Cluster) -> Iterator[str]:
+    if pools := cluster.get("DefaultAddrPool"):
+        yield f" Default Address Pool: {''.join(f'{pool}  ' for pool in pools)}"
         yield f" SubnetSize: {cluster['SubnetSize']}"
     if cluster.get("DataPathPort"):
         yield f" Data Path Port: {cluster['DataPathPort']}"
 
 
-def _settings(spec: Json) -> Iterator[str]:
+def _settings(spec: api.ClusterSpec) -> Iterator[str]:
     yield " Orchestration:"
     yield f"  Task History Retention Limit: {spec['Orchestration']['TaskHistoryRetentionLimit']}"
     yield " Raft:"
@@ -113,7 +114,7 @@ def version(client: Client, template: str) -> None:
 
     own = {"Version": installed_version("pyswarm-orchestrator"), "Python": sys.version.split()[0]}
     try:
-        server = client.get("/version")
+        server = client.get(ApiPath[api.DaemonVersion]("/version"))
     except CannotConnect:
         if client.is_remote:
             raise

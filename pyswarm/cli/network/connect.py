@@ -2,12 +2,11 @@
 
 from collections.abc import Iterable
 from itertools import chain
-from typing import Any
 
 import click
 
 from core.errors import InvalidArgument
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_containers, complete_networks
 from pyswarm.cli.parsing.options import LIST, NUMBER, Parsed
 from pyswarm.client.connection import Client, path_to
@@ -47,7 +46,7 @@ container_argument = click.argument("container", shell_complete=complete_contain
 @click.option("--link", multiple=True, type=Parsed("link", parse_link), help="Add a link to another container.")
 @click.option("--link-local-ip", multiple=True, type=LIST, help="Add a link-local address for the container.")
 @click.pass_obj
-def connect(client: Client, /, network: str, container: str, **given: Any) -> None:
+def connect(client: Client, /, network: str, container: str, **given: FlagValue) -> None:
     addresses = {
         "IPv4Address": given["ip"],
         "IPv6Address": given["ip6"],

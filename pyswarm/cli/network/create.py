@@ -1,15 +1,16 @@
 """`network create`."""
 
 from itertools import chain
-from typing import Any
 
 import click
 
 from pyswarm.cli.network.ipam import subnet_configs
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import LABEL, LIST, Switch, mapping
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none
 
 
 @command("create", "Create a network. In an overlay network, tasks on different nodes can reach each other.")
@@ -34,18 +35,18 @@ from pyswarm.client.connection import Client, Json
 @click.option("--ipam-driver", default="default", show_default=True, help="Driver that assigns addresses.")
 @click.option("--ipam-opt", multiple=True, help="Options of the driver that assigns addresses.")
 @click.pass_obj
-def create(client: Client, /, name: str, **given: Any) -> None:
-    created = client.post("/networks/create", _request(name, given))
+def create(client: Client, /, name: str, **given: FlagValue) -> None:
+    created = client.post(ApiPath[api.CreatedNetwork]("/networks/create"), _request(name, given))
     if created.get("Warning"):
         print_text(created["Warning"], err=True)
     click.echo(created["Id"])
 
 
-def _request(name: str, given: dict[str, Any]) -> Json:
+def _request(name: str, given: dict[str, FlagValue]) -> api.NetworkSpec:
     """Return the API's request for the flags in `given`. Raises InvalidArgument."""
     subnets, ranges, gateways = (list(chain(*given[flag])) for flag in ("subnet", "ip_range", "gateway"))
     configs = subnet_configs(subnets, ranges, gateways, mapping(given["aux_address"]))
-    request: Json = {
+    return {
         "Name": name,
         "Driver": given["driver"],
         "Options": mapping(given["opt"]),
@@ -55,8 +56,5 @@ def _request(name: str, given: dict[str, Any]) -> Json:
         "Attachable": given["attachable"],
         "Ingress": given["ingress"],
         "IPAM": {"Driver": given["ipam_driver"], "Options": mapping(given["ipam_opt"]), "Config": configs},
+        **omit_none(EnableIPv4=given["ipv4"], EnableIPv6=given["ipv6"]),
     }
-    for flag, field in (("ipv4", "EnableIPv4"), ("ipv6", "EnableIPv6")):
-        if given[flag] is not None:
-            request[field] = given[flag]
-    return request

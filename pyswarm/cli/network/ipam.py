@@ -3,16 +3,17 @@
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
 from itertools import combinations
+from typing import Literal
 
 from core.errors import InvalidArgument
-from pyswarm.client.connection import Json
+from pyswarm.common import api
 
 Network = IPv4Network | IPv6Network
 
 
 def subnet_configs(
     subnets: Sequence[str], ranges: Sequence[str], gateways: Sequence[str], reserved: Mapping[str, str]
-) -> list[Json]:
+) -> list[api.Subnet]:
     """Return the API's configuration of each subnet, with the range, gateway and reserved addresses in this subnet.
 
     Raises InvalidArgument if an address lies in no subnet, if subnets overlap, or if a subnet has two ranges or
@@ -20,9 +21,10 @@ def subnet_configs(
     """
     if len(subnets) < max(len(ranges), len(gateways)):
         raise InvalidArgument("every ip-range or gateway must have a corresponding subnet")
-    configs: list[tuple[Network, Json]] = [(parse_range(subnet), {"Subnet": subnet}) for subnet in subnets]
+    configs: list[tuple[Network, api.Subnet]] = [(parse_range(subnet), {"Subnet": subnet}) for subnet in subnets]
     if any(one.overlaps(other) for (one, _), (other, _) in combinations(configs, 2)):
         raise InvalidArgument("multiple overlapping subnet configuration is not supported")
+    field: Literal["IPRange", "Gateway"]
     for field, noun, plural, values in (
         ("IPRange", "range", "ranges", ranges),
         ("Gateway", "gateway", "gateways", gateways),
@@ -50,7 +52,7 @@ def parse_range(text: str) -> Network:
     raise InvalidArgument(f"invalid address range {text!r}: write it like 10.20.0.0/16")
 
 
-def _config_of(value: str, noun: str, configs: Sequence[tuple[Network, Json]]) -> Json:
+def _config_of(value: str, noun: str, configs: Sequence[tuple[Network, api.Subnet]]) -> api.Subnet:
     """Return the configuration of the subnet that contains the address or range `value`."""
     try:
         address = ip_interface(value).ip

@@ -6,8 +6,9 @@ from pyswarm.cli.network.show import networks_argument
 from pyswarm.cli.output.printing import confirm
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import FILTER, filters_of
-from pyswarm.client.connection import Client, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError, fail_if
+from pyswarm.common import api
 
 _INGRESS_WARNING = (
     "WARNING! Before removing the routing-mesh network, make sure all the nodes in your swarm run the same pyswarm "
@@ -51,12 +52,12 @@ def prune(client: Client, force: bool, filters: tuple[tuple[str, str], ...]) -> 
     if not force and not confirm(_PRUNE_WARNING):
         return
     query = {"filters": filters_of(filters)} if filters else None
-    deleted = client.post("/networks/prune", query=query).get("NetworksDeleted")
+    deleted = client.post(ApiPath[api.PrunedNetworks]("/networks/prune"), query=query).get("NetworksDeleted")
     if deleted:
         click.echo("\n".join(["Deleted Networks:", *deleted, ""]))
 
 
-def _is_ingress(client: Client, path: str) -> bool:
+def _is_ingress(client: Client, path: ApiPath[api.Network]) -> bool:
     """Return whether the network at `path` forwards published ports; False if the network does not exist."""
     try:
         return bool(client.get(path).get("Ingress"))

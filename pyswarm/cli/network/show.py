@@ -10,9 +10,10 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_networks
 from pyswarm.cli.parsing.options import filters_of, inspect_format_option, listing_flags, no_trunc_option
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import go_time, natural_sort_key, short_id
+from pyswarm.common import api
 
 LISTING = Listing(
     headings={
@@ -54,7 +55,7 @@ def list_networks(
     print_listing(listing, rows, template, quiet)
 
 
-def _row(item: Json, no_trunc: bool) -> Row:
+def _row(item: api.Network, no_trunc: bool) -> Row:
     labels = item.get("Labels") or {}
     row = Row(
         ID=item["Id"] if no_trunc else short_id(item["Id"]),
@@ -79,7 +80,7 @@ def _row(item: Json, no_trunc: bool) -> Row:
 @click.pass_obj
 def inspect(client: Client, references: tuple[str, ...], template: str, verbose: bool) -> None:
     query = {"verbose": True} if verbose else None
-    found: list[Json] = []
+    found: list[api.Network] = []
     errors = for_each(references, lambda reference: found.append(client.get(path_to("/networks", reference), query)))
     print_inspected(found, template)
     fail_if(errors)

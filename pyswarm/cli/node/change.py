@@ -11,10 +11,11 @@ from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import LABEL, Choice, mapping
 from pyswarm.cli.volume.notes import print_drain, print_lost
 from pyswarm.cli.volume.waiting import wait_for_drain
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import ApiError, fail_if
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.volumes import volumes_on
+from pyswarm.common import api
 
 _ATTEMPTS = 10
 
@@ -43,7 +44,7 @@ def update(
     if move_volumes and availability != "drain":
         raise click.UsageError("--move-volumes needs --availability drain")
 
-    def change(found: Json) -> bool:
+    def change(found: api.Node) -> bool:
         spec = found["Spec"]
         spec["Labels"] = change_labels(spec.get("Labels") or {}, label_add, label_rm, "node")
         if move_volumes:
@@ -106,14 +107,14 @@ def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
     fail_if(for_each(references, delete))
 
 
-def _read(client: Client, reference: str) -> Json:
+def _read(client: Client, reference: str) -> api.Node:
     return client.get(path_to("/nodes", resolve_node(client, reference)))
 
 
 def _set_role(client: Client, reference: str, role: str) -> bool:
     """Set the role of a node. Return whether it changed."""
 
-    def change(found: Json) -> bool:
+    def change(found: api.Node) -> bool:
         if found["Spec"]["Role"] == role:
             click.echo(f"Node {found['ID']} is already a {role}.")
             return False
@@ -123,7 +124,7 @@ def _set_role(client: Client, reference: str, role: str) -> bool:
     return _update_node(client, reference, change)
 
 
-def _update_node(client: Client, reference: str, change: Callable[[Json], bool]) -> bool:
+def _update_node(client: Client, reference: str, change: Callable[[api.Node], bool]) -> bool:
     """Apply `change` to a node and send the result. Return False, without sending, if `change` returns False.
 
     If the cluster updates the node between reading and writing, the node is read again and `change` is applied again.

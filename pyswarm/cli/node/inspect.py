@@ -9,9 +9,10 @@ from pyswarm.cli.output.printing import inspect_each, label_lines
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.formatting import capitalised, go_time
 from pyswarm.client.lookups import resolve_node
+from pyswarm.common import api
 
 
 @command("inspect", "Display detailed information on one or more nodes.")
@@ -20,13 +21,13 @@ from pyswarm.client.lookups import resolve_node
 @inspect_format_option
 @click.pass_obj
 def inspect(client: Client, references: tuple[str, ...], pretty: bool, template: str) -> None:
-    def get(reference: str) -> Json:
+    def get(reference: str) -> api.Node:
         return client.get(path_to("/nodes", resolve_node(client, reference)))
 
     inspect_each(references, get, template, pretty_node, pretty)
 
 
-def pretty_node(found: Json) -> Iterator[str]:
+def pretty_node(found: api.Node) -> Iterator[str]:
     """Yield the lines of --pretty."""
     description = found.get("Description") or {}
     status = found["Status"]
@@ -69,7 +70,7 @@ def pretty_node(found: Json) -> Iterator[str]:
         yield f" Issuer Public Key:\t{tls.get('CertIssuerPublicKey', '')}"
 
 
-def _machine(description: Json) -> Iterator[str]:
+def _machine(description: api.NodeDescription) -> Iterator[str]:
     platform = description.get("Platform") or {}
     resources = description.get("Resources") or {}
     memory = resources.get("MemoryBytes")
@@ -81,7 +82,7 @@ def _machine(description: Json) -> Iterator[str]:
     yield f" Memory:\t\t{format_size(memory) if memory else ''}"
 
 
-def _engine(engine: Json) -> Iterator[str]:
+def _engine(engine: api.Engine) -> Iterator[str]:
     plugins: dict[str, list[str]] = {}
     for plugin in engine.get("Plugins") or ():
         plugins.setdefault(plugin["Type"], []).append(plugin["Name"])

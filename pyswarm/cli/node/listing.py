@@ -1,8 +1,6 @@
 """`node ls` and `node ps`."""
 
-from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
 
 import click
 
@@ -10,13 +8,14 @@ from core.units import format_size
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import command, for_each
+from pyswarm.cli.parsing.commands import FlagValue, command, for_each
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import filters_of, listing_flags
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import capitalised, natural_sort_key
 from pyswarm.client.lookups import resolve_node
+from pyswarm.common import api
 
 LISTING = Listing(
     headings={
@@ -60,13 +59,15 @@ def list_nodes(
     client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool, shows_usage: bool
 ) -> None:
     nodes = client.get("/nodes", {"filters": filters_of(filters)})
-    swarm = client.get("/info")["Swarm"] if nodes and not quiet else {}
+    swarm: api.SwarmInfo = client.get("/info")["Swarm"] if nodes and not quiet else {}
     rows = [_row(found, swarm) for found in sorted(nodes, key=lambda found: natural_sort_key(_hostname(found)))]
     if ".PyswarmVersion" in template:  # `--format json` has the same fields as in Docker
         versions = {found["ID"]: (found.get("Description") or {}).get("PyswarmVersion", "") for found in nodes}
         rows = [Row(row, PyswarmVersion=versions[row["ID"]]) for row in rows]
     if shows_usage and rows:
-        usage = {node["ID"]: node for node in client.get("/pyswarm/stats", {"tasks": False})["Nodes"]}
+        usage = {
+            node["ID"]: node for node in client.get(ApiPath[api.Stats]("/pyswarm/stats"), {"tasks": False})["Nodes"]
+        }
         rows = [Row(row, **_usage(usage.get(row["ID"]))) for row in rows]
     print_listing(_USAGE_LISTING if shows_usage else LISTING, rows, template, quiet)
     errors = [f"node {_hostname(found)}: {message}" for found in nodes if (message := _error_while_ready(found))]
@@ -78,8 +79,10 @@ def list_nodes(
 @click.argument("references", metavar="[NODE...]", nargs=-1, shell_complete=complete_nodes)
 @task_flags
 @click.pass_obj
-def ps(client: Client, /, references: tuple[str, ...], filters: tuple[tuple[str, str], ...], **shown: Any) -> None:
-    tasks: list[Json] = []
+def ps(
+    client: Client, /, references: tuple[str, ...], filters: tuple[tuple[str, str], ...], **shown: FlagValue
+) -> None:
+    tasks: list[api.Task] = []
 
     def add(reference: str) -> None:
         node_id = client.get(path_to("/nodes", resolve_node(client, reference)))["ID"]
@@ -91,8 +94,8 @@ def ps(client: Client, /, references: tuple[str, ...], filters: tuple[tuple[str,
     fail_if(errors)
 
 
-def _row(found: Json, swarm: Json) -> Row:
-    manager = found.get("ManagerStatus") or {}
+def _row(found: api.Node, swarm: api.SwarmInfo) -> Row:
+    manager, cluster = found.get("ManagerStatus") or {}, swarm.get("Cluster")
     engine = (found.get("Description") or {}).get("Engine") or {}
     return Row(
         ID=found["ID"],
@@ -103,35 +106,35 @@ def _row(found: Json, swarm: Json) -> Row:
         ManagerStatus="Leader" if manager.get("Leader") else capitalised(manager.get("Reachability", "")),
         EngineVersion=engine.get("EngineVersion", ""),
         TLSStatus=_tls_status(
-            (found.get("Description") or {}).get("TLSInfo"), (swarm.get("Cluster") or {}).get("TLSInfo")
+            (found.get("Description") or {}).get("TLSInfo"), cluster.get("TLSInfo") if cluster else None
         ),
     )
 
 
-def _usage(node: Mapping[str, Json] | None) -> dict[str, str]:
+def _usage(node: api.NodeUsage | None) -> dict[str, str]:
     """Return the fields CPU and Memory.
 
     `node` is the node's entry in `/pyswarm/stats`, or None if the node has not answered.
     """
     if node is None:
         return {"CPU": "-", "Memory": "-"}
-    memory, reserved, total = (format_size(node[key]) for key in ("Memory", "MemoryReserved", "MemoryTotal"))
+    memory, reserved, total = map(format_size, (node["Memory"], node["MemoryReserved"], node["MemoryTotal"]))
     return {
         "CPU": f"{node['CPU']:.2f} ({node['CPUReserved']:g}) of {node['CPUs']}",
         "Memory": f"{memory} ({reserved}) of {total}",
     }
 
 
-def _error_while_ready(found: Json) -> str:
+def _error_while_ready(found: api.Node) -> str:
     """Return the error message of a ready node, for example about a published port."""
     return str(found["Status"].get("Message", "")) if found["Status"]["State"] == "ready" else ""
 
 
-def _tls_status(own: Json, cluster: Json) -> str:
+def _tls_status(own: api.TLSInfo | None, cluster: api.TLSInfo | None) -> str:
     if not own or not cluster:
         return "Unknown"
     return "Ready" if own == cluster else "Needs Rotation"
 
 
-def _hostname(found: Json) -> str:
+def _hostname(found: api.Node) -> str:
     return str((found.get("Description") or {}).get("Hostname", ""))

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
+from typing import TypeVar
 
 import click
 
@@ -12,9 +13,10 @@ from pyswarm.cli.output.api_fields import api_field
 from pyswarm.cli.output.hints import with_hint_flags
 from pyswarm.cli.output.template import Row, Template, dump_json, row_field
 from pyswarm.cli.parsing.commands import for_each
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import fail_if
 
+T = TypeVar("T")
 _MIN_COLUMN = 10
 _PADDING = 3
 _TABLE = "table"
@@ -108,7 +110,7 @@ def remove_each(client: Client, collection: str, references: Sequence[str]) -> N
     fail_if(for_each(references, delete))
 
 
-def print_inspected(found: Sequence[Json], template: str) -> None:
+def print_inspected(found: Sequence[object], template: str) -> None:
     """Print indented JSON if the template is empty, and compact JSON if it is `json`.
 
     On a terminal, control characters in the values are escaped. Pipes and files get the exact values.
@@ -124,7 +126,7 @@ def print_inspected(found: Sequence[Json], template: str) -> None:
         click.echo((shown or "\n").encode(errors="surrogateescape"), nl=False)
 
 
-def print_object(found: Json, template: str) -> None:
+def print_object(found: object, template: str) -> None:
     """For the template `json`, print the object itself instead of a list."""
     if template == "json":
         click.echo(dump_json(found, separators=(",", ":")))
@@ -134,9 +136,9 @@ def print_object(found: Json, template: str) -> None:
 
 def inspect_each(
     references: Sequence[str],
-    get: Callable[[str], Json],
+    get: Callable[[str], T],
     template: str,
-    pretty: Callable[[Json], Iterable[str]],
+    pretty: Callable[[T], Iterable[str]],
     is_pretty: bool,
 ) -> None:
     """Print the object that `get` returns for each reference. Raise OperationFailed at the end if a `get` failed.
@@ -145,7 +147,7 @@ def inspect_each(
     """
     if is_pretty and template:
         raise click.ClickException("--format is incompatible with human friendly format")
-    found: list[Json] = []
+    found: list[T] = []
     errors = for_each(references, lambda reference: found.append(get(reference)))
     if is_pretty or template == "pretty":
         for item in found:

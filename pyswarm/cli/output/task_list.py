@@ -3,13 +3,14 @@
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from core.host_addresses import with_address
 from pyswarm.cli.output.printing import Listing, print_listing
 from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import F
 from pyswarm.cli.parsing.options import listing_flags, no_resolve_option, no_trunc_option
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import ApiError
 from pyswarm.client.formatting import (
     capitalised,
@@ -21,10 +22,11 @@ from pyswarm.client.formatting import (
 )
 from pyswarm.client.texts.services import task_name
 from pyswarm.client.texts.workloads import zoned_time
+from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
 
-F = TypeVar("F", bound=Callable[..., Any])
-
+T = TypeVar("T", api.Node, api.Service)
+_NODES, _SERVICES = ApiPath[list[api.Node]]("/nodes"), ApiPath[list[api.Service]]("/services")
 _ERROR_LENGTH = 30
 _IDS_PER_REQUEST = 500
 LISTING = Listing(
@@ -64,18 +66,18 @@ class Names:
         self.down: set[str] = set()
         """The ids of the nodes that were looked up and are down."""
 
-    def look_up(self, tasks: Sequence[Json]) -> None:
+    def look_up(self, tasks: Sequence[api.Task]) -> None:
         """Look up the nodes and services of `tasks` with few requests."""
-        self._look_up("/nodes", {task.get("NodeID", "") for task in tasks}, self._node_name)
-        self._look_up("/services", {task["ServiceID"] for task in tasks}, _service_name)
+        self._look_up(_NODES, {task.get("NodeID", "") for task in tasks}, self._node_name)
+        self._look_up(_SERVICES, {task["ServiceID"] for task in tasks}, _service_name)
 
     def node(self, node_id: str) -> str:
-        return self._name("/nodes", node_id, self._node_name)
+        return self._name(_NODES, node_id, self._node_name)
 
     def service(self, service_id: str) -> str:
-        return self._name("/services", service_id, _service_name)
+        return self._name(_SERVICES, service_id, _service_name)
 
-    def _look_up(self, collection: str, identifiers: set[str], name_of: Callable[[Json], str]) -> None:
+    def _look_up(self, collection: ApiPath[list[T]], identifiers: set[str], name_of: Callable[[T], str]) -> None:
         wanted = sorted(identifiers.difference(self._cache, [""]))
         if not self._resolve or len(wanted) < 2:
             return
@@ -86,7 +88,7 @@ class Names:
                 found = self._client.get(collection, {"filters": {"id": dict.fromkeys(ids, True)}})
                 self._cache.update((item["ID"], name_of(item)) for item in found)
 
-    def _name(self, collection: str, identifier: str, name_of: Callable[[Json], str]) -> str:
+    def _name(self, collection: ApiPath[list[T]], identifier: str, name_of: Callable[[T], str]) -> str:
         if not self._resolve or not identifier:
             return identifier
         if identifier not in self._cache:
@@ -96,14 +98,14 @@ class Names:
                 self._cache[identifier] = identifier
         return self._cache[identifier]
 
-    def _node_name(self, node: Json) -> str:
+    def _node_name(self, node: api.Node) -> str:
         if node.get("Status", {}).get("State") == "down":
             self.down.add(node["ID"])
         return str(node["Spec"].get("Name") or node["Description"]["Hostname"])
 
 
-def _service_name(service: Json) -> str:
-    return str(service["Spec"]["Name"])
+def _service_name(service: api.Service) -> str:
+    return service["Spec"]["Name"]
 
 
 def task_flags(command: F) -> F:
@@ -112,7 +114,7 @@ def task_flags(command: F) -> F:
 
 
 def print_tasks(
-    client: Client, tasks: Sequence[Json], template: str, quiet: bool, no_trunc: bool, no_resolve: bool
+    client: Client, tasks: Sequence[api.Task], template: str, quiet: bool, no_trunc: bool, no_resolve: bool
 ) -> None:
     names = Names(client, not no_resolve)
     names.look_up(tasks)
@@ -122,7 +124,7 @@ def print_tasks(
     print_listing(LISTING, rows, template, quiet)
 
 
-def _marked(task: Json, down: Collection[str]) -> Json:
+def _marked(task: api.Task, down: Collection[str]) -> api.Task:
     """Add an error to a task that is said to run on a node that is down. The node cannot report its end."""
     if task.get("NodeID") not in down or task["Status"]["State"] != "running":
         return task
@@ -130,7 +132,7 @@ def _marked(task: Json, down: Collection[str]) -> Json:
 
 
 def task_rows(
-    named: Sequence[tuple[str, Json]], nodes: dict[str, str], now: float, indent: bool, whole: bool
+    named: Sequence[tuple[str, api.Task]], nodes: dict[str, str], now: float, indent: bool, whole: bool
 ) -> list[Row]:
     """Return rows for (name, task) pairs, sorted by name and then from new to old.
 
@@ -149,7 +151,7 @@ def task_rows(
     return rows
 
 
-def _position(named: tuple[str, Json]) -> tuple[object, ...]:
+def _position(named: tuple[str, api.Task]) -> tuple[object, ...]:
     """Return the sort key of a task. The runs of a cron job are sorted from new to old, whatever their nodes."""
     name, task = named
     scheduled = seconds_of(task.get("ScheduledAt", ""))
@@ -157,7 +159,7 @@ def _position(named: tuple[str, Json]) -> tuple[object, ...]:
     return natural_sort_key(group), -scheduled, natural_sort_key(name), -seconds_of(task["CreatedAt"])
 
 
-def _row(task: Json, name: str, node: str, now: float, whole: bool) -> Row:
+def _row(task: api.Task, name: str, node: str, now: float, whole: bool) -> Row:
     status = task["Status"]
     error = status.get("Err", "")
     shown = error if whole else ellipsis(error, _ERROR_LENGTH)
@@ -176,6 +178,6 @@ def _row(task: Json, name: str, node: str, now: float, whole: bool) -> Row:
     )
 
 
-def _port(port: Json) -> str:
+def _port(port: api.Port) -> str:
     published = with_address(port.get("HostIP", ""), port.get("PublishedPort", 0), "*:")
     return f"{published}->{port['TargetPort']}/{port['Protocol']}"

@@ -3,7 +3,6 @@
 import json
 import re
 from collections.abc import Mapping
-from typing import Any
 from urllib.parse import quote_plus
 
 from core.gotemplate import BUILTINS, Functions, NoValue, Printed, TemplateError, Value, field, show
@@ -97,9 +96,11 @@ def to_json(value: Value) -> str:
     return text.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")
 
 
-def dump_json(value: Value, **settings: Any) -> str:
+def dump_json(
+    value: Value, indent: int | None = None, separators: tuple[str, str] | None = None, sort_keys: bool = False
+) -> str:
     """Return JSON with non-ASCII letters unescaped and control characters escaped."""
-    text = json.dumps(value, ensure_ascii=False, **settings)
+    text = json.dumps(value, ensure_ascii=False, indent=indent, separators=separators, sort_keys=sort_keys)
     return _TERMINAL_CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib import import_module
-from typing import Any
+from typing import Any, TypeAlias, TypeVar
 
 import click
 from click.shell_completion import CompletionItem
@@ -14,6 +14,12 @@ from pyswarm.cli.parsing.usage import TooManyArguments, UnknownCommand
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.inputs.fields import parse_bool
 
+FlagValue: TypeAlias = Any
+"""What click passes for a flag or an argument. Its type depends on the flag's declaration."""
+CommandFunction = Callable[..., Any]
+F = TypeVar("F", bound=CommandFunction)
+Decorator = Callable[[CommandFunction], CommandFunction]
+Completions = list[CompletionItem]
 Lazy = Mapping[str, tuple[str, str, str]]
 """The keys are names of subcommands. Each value is a module, the command's name in the module, and one line of help."""
 
@@ -105,7 +111,7 @@ def _name_command_in_errors(ctx: click.Context) -> Iterator[None]:
         raise
 
 
-def command(name: str, help: str, **attributes: Any) -> Callable[[Callable[..., Any]], Command]:
+def command(name: str, help: str, **attributes: Any) -> Callable[[CommandFunction], Command]:
     """Return a decorator that turns a function into the Command `name`."""
     return click.command(name, cls=Command, help=help, **attributes)
 

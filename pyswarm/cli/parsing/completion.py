@@ -2,17 +2,21 @@
 
 from collections.abc import Callable, Iterable
 from contextlib import closing
+from typing import TypeVar
 
 import click
 from click.shell_completion import CompletionItem
 
 from core.errors import PyswarmError
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import Completions, command
 from pyswarm.cli.parsing.completion_scripts import SCRIPTS
 from pyswarm.cli.parsing.host import selected_client
-from pyswarm.client.connection import Json
+from pyswarm.client.connection import ApiPath, files_path
+from pyswarm.common import api
 
-Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
+T = TypeVar("T")
+_NETWORKS = ApiPath[list[api.Network]]("/networks")
+Complete = Callable[[click.Context, click.Parameter, str], Completions]
 
 
 @command("completion", "Print the completion script of SHELL. To use it, run `source <(pyswarm completion bash)`.")
@@ -21,13 +25,13 @@ def completion(shell: str) -> None:
     click.echo(SCRIPTS[shell], nl=False)
 
 
-def complete_names(path: str, names_of: Callable[[Json], Iterable[str]]) -> Complete:
+def complete_names(path: ApiPath[list[T]], names_of: Callable[[T], Iterable[str]]) -> Complete:
     """Return a function that completes the names of the objects at `path` of the API.
 
     The returned function returns no names if the API call fails, because an error would disturb the user's input line.
     """
 
-    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
         try:
             with closing(selected_client(ctx, may_prompt=False)) as client:
                 found = client.get(path)
@@ -39,22 +43,24 @@ def complete_names(path: str, names_of: Callable[[Json], Iterable[str]]) -> Comp
     return complete
 
 
-complete_services = complete_names("/services", lambda service: [service["Spec"]["Name"]])
-complete_secrets = complete_names("/secrets", lambda secret: [secret["Spec"]["Name"]])
-complete_configs = complete_names("/configs", lambda config: [config["Spec"]["Name"]])
+complete_services = complete_names(ApiPath[list[api.Service]]("/services"), lambda service: [service["Spec"]["Name"]])
+complete_secrets = complete_names(files_path("secret"), lambda secret: [secret["Spec"]["Name"]])
+complete_configs = complete_names(files_path("config"), lambda config: [config["Spec"]["Name"]])
 complete_containers = complete_names(
-    "/containers/json", lambda container: [name.removeprefix("/") for name in container["Names"]]
+    ApiPath[list[api.Container]]("/containers/json"),
+    lambda container: [name.removeprefix("/") for name in container["Names"]],
 )
-complete_networks = complete_names("/networks", lambda network: [network["Name"]])
+complete_networks = complete_names(_NETWORKS, lambda network: [network["Name"]])
 complete_service_networks = complete_names(
-    "/networks", lambda network: [network["Name"]] if _is_for_services(network) else []
+    _NETWORKS, lambda network: [network["Name"]] if _is_for_services(network) else []
 )
 complete_nodes = complete_names(
-    "/nodes", lambda node: ["self", (node.get("Description") or {}).get("Hostname") or node["ID"]]
+    ApiPath[list[api.Node]]("/nodes"),
+    lambda node: ["self", (node.get("Description") or {}).get("Hostname") or node["ID"]],
 )
 
 
-def _is_for_services(network: Json) -> bool:
+def _is_for_services(network: api.Network) -> bool:
     """Return whether services can use the network.
 
     Besides the cluster's networks, services can use `host` and `bridge`, because every node has these networks.
@@ -62,12 +68,12 @@ def _is_for_services(network: Json) -> bool:
     return (network["Scope"] == "swarm" and not network["Ingress"]) or network["Name"] in ("host", "bridge")
 
 
-def complete_scale(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+def complete_scale(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
     """Complete the service name and the `=` of `SERVICE=REPLICAS`."""
     return [CompletionItem(f"{item.value}=") for item in complete_services(ctx, param, incomplete)]
 
 
-def complete_files(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+def complete_files(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
     """Let the shell complete the names of files."""
     return [CompletionItem(incomplete, type="file")]
 
@@ -77,6 +83,8 @@ BY_TYPE = {
     "secret": complete_secrets,
     "config": complete_configs,
     "network": complete_service_networks,
-    "host[/path]": complete_names("/pyswarm/routes", lambda route: [route["Host"], route["Key"]]),
+    "host[/path]": complete_names(
+        ApiPath[list[api.Route]]("/pyswarm/routes"), lambda route: [route["Host"], route["Key"]]
+    ),
 }
 """Maps the name of a flag's type to the function that completes the flag's values."""

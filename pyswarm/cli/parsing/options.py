@@ -12,13 +12,13 @@ from click.shell_completion import CompletionItem
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.units import parse_cpus, parse_duration, parse_size
+from pyswarm.cli.parsing.commands import F
 from pyswarm.client.inputs.env_file import read_env_file
 from pyswarm.client.inputs.fields import comma_separated, parse_bool
 from pyswarm.client.inputs.mounts import parse_mount
 from pyswarm.client.inputs.ports import parse_publish
 
 T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 _MAX_COUNT = 2**64 - 1
 

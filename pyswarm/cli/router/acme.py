@@ -1,22 +1,21 @@
 """The ACME flags of `router update`, and their lines in `router inspect`."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Literal
 
 import click
 
 from core.settings.acme import describe_terms, directory_of, has_consent
 from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.options import Parsed, parse_command, parse_env
 from pyswarm.cli.service.consent import consent_of
-from pyswarm.client.connection import Json
 from pyswarm.client.inputs.files import read_text
-
-F = TypeVar("F", bound=Callable[..., Any])
+from pyswarm.common import api
 
 _NONE = "none"
-_TEXTS = {
+_TEXTS: Mapping[str, tuple[Literal["Directory", "Email", "CA", "EABKeyID", "EABSecret", "DNSImage"], str, str]] = {
     "directory": ("Directory", "URL", "Directory of the authority (default Let's Encrypt). Needs new consent."),
     "email": ("Email", "ADDRESS", "Contact for the account. Let's Encrypt sends no warnings of expiry."),
     "ca": ("CA", "FILE", "Root certificate of a private authority's HTTPS server."),
@@ -24,14 +23,14 @@ _TEXTS = {
     "eab-secret": ("EABSecret", "SECRET", "Secret with the HMAC key of the external account binding."),
     "dns-image": ("DNSImage", "IMAGE", "Image of the DNS-01 job, which gets the arguments present|cleanup NAME VALUE."),
 }
-_LISTS = {
+_LISTS: Mapping[str, tuple[Literal["DNSSecrets", "DNSEnv", "DNSNames", "Resolvers", "PublicAddresses"], str, str]] = {
     "dns-secret": ("DNSSecrets", "SECRET", "Secret for the DNS-01 job"),
     "dns-env": ("DNSEnv", "KEY=VALUE", "Environment variable for the DNS-01 job"),
     "dns-name": ("DNSNames", "PATTERN", "Use DNS-01 also for these names, such as '*.lan.example.com'"),
     "resolver": ("Resolvers", "ADDRESS", "DNS server for the checks before an order (default the leader's)"),
     "public-address": ("PublicAddresses", "ADDRESS", "Address that leads to the cluster only from outside"),
 }
-_OF_AUTHORITY = ("AcceptedDirectory", "CA", "EABKeyID", "EABSecret")
+_OF_AUTHORITY: api.AcmeSettings = {"AcceptedDirectory": "", "CA": "", "EABKeyID": "", "EABSecret": ""}
 """The settings that end with a change of the directory."""
 
 
@@ -62,11 +61,16 @@ def acme_options(command: F) -> F:
     return command
 
 
-def acme_changes(given: Mapping[str, Any], current: Json) -> Json:
+def acme_changes(given: Mapping[str, FlagValue], current: api.AcmeSettings) -> api.AcmeSettings:
     """Return the settings that the flags change. `current` has the stored ACME settings."""
     values = {name.removeprefix("acme_").replace("_", "-"): value for name, value in given.items() if "acme_" in name}
-    changes = {key: values[flag] for flag, (key, _, _) in _TEXTS.items() if values[flag] is not None}
-    changes |= {key: [v for v in values[flag] if v != _NONE] for flag, (key, _, _) in _LISTS.items() if values[flag]}
+    changes: api.AcmeSettings = {}
+    for flag, (key, _, _) in _TEXTS.items():
+        if values[flag] is not None:
+            changes[key] = values[flag]
+    for flag, (list_key, _, _) in _LISTS.items():
+        if values[flag]:
+            changes[list_key] = [item for item in values[flag] if item != _NONE]
     if changes.get("CA"):
         text = read_text(Path(changes["CA"]), "the root certificate", 1 << 20)
         changes["CA"] = text.encode("ascii", "ignore").decode() or "\n"  # comments may have other characters
@@ -78,13 +82,13 @@ def acme_changes(given: Mapping[str, Any], current: Json) -> Json:
         changes["SkipDNSCheck"] = not values["dns-check"]
     directory = directory_of(consent_of(current | changes))
     if directory != directory_of(consent_of(current)):
-        changes = dict.fromkeys(_OF_AUTHORITY, "") | changes
+        changes = _OF_AUTHORITY | changes
     if values["accept-terms"] is not None:
         changes["AcceptedDirectory"] = directory if values["accept-terms"] else ""
     return changes
 
 
-def print_consent(acme: Json) -> None:
+def print_consent(acme: api.AcmeSettings) -> None:
     """Say which terms the user has accepted, or still has to accept."""
     settings = consent_of(acme)
     if has_consent(settings):
@@ -93,7 +97,7 @@ def print_consent(acme: Json) -> None:
         print_text(f"No certificate is ordered until you accept {describe_terms(settings)} with --acme-accept-terms.")
 
 
-def acme_lines(router: Json) -> Iterator[str]:
+def acme_lines(router: api.Router) -> Iterator[str]:
     acme, account = router["Spec"]["ACME"], router["ACMEAccount"]
     settings = consent_of(acme)
     yield "ACME:"

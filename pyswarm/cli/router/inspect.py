@@ -10,8 +10,9 @@ from pyswarm.cli.output.printing import inspect_each
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.cli.router.acme import acme_lines
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.router import read_router
+from pyswarm.common import api
 
 
 @command("inspect", "Display the router's settings, its image, and why it cannot run.")
@@ -23,7 +24,7 @@ def inspect(client: Client, template: str, pretty: bool) -> None:
     inspect_each(["router"], lambda _: router, template, _lines, pretty)
 
 
-def _lines(router: Json) -> Iterator[str]:
+def _lines(router: api.Router) -> Iterator[str]:
     spec, count = router["Spec"], router["Replicas"]
     service = f"{ROUTER_NAME}, {count} {pluralize(count, 'replica')}" if count else "none"
     yield f"Service:\t{service if count or router['Problem'] else 'none, because no service has a route'}"
@@ -38,5 +39,5 @@ def _lines(router: Json) -> Iterator[str]:
         yield f"Problem:\t{router['Problem']}"
 
 
-def _default_image(image: Json) -> str:
+def _default_image(image: api.RouterImage | None) -> str:
     return f"{image['Reference']} (HAProxy {image['HAProxy']})" if image else "made from the leader's HAProxy"

@@ -1,25 +1,24 @@
 """`router update`."""
 
-from typing import Any
-
 import click
 
 from core.errors import InvalidArgument
 from core.settings.routes import ROUTER_NAME
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import IntRange, Parsed, parse_count
 from pyswarm.cli.router.acme import acme_changes, acme_options, print_consent
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_waiting import wait_until_converged
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.router import read_router, update_router
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none
 
 _PORT = IntRange(1, 65535)
 _AUTO, _NONE = "auto", "none"
-_KEYS = {"http_port": "HTTPPort", "https_port": "HTTPSPort", "tls": "TLS", "image": "Image", "access_log": "AccessLog"}
 
 
 def _parse_replicas(text: str) -> int:
@@ -53,7 +52,7 @@ def _parse_replicas(text: str) -> int:
 @detach_option
 @quiet_progress_option
 @click.pass_obj
-def update(client: Client, /, detach: bool, quiet: bool, **given: Any) -> None:
+def update(client: Client, /, detach: bool, quiet: bool, **given: FlagValue) -> None:
     before = read_router(client)
     changes = _changes(given)
     if acme := acme_changes(given, before["Spec"]["ACME"]):
@@ -73,28 +72,35 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: Any) -> None:
     try:
         wait_until_converged(client, service, ROUTER_NAME, Console(quiet))
     except OperationFailed as error:
-        state = ((_service_of(client, router) or {}).get("UpdateStatus") or {}).get("State")
+        current = _service_of(client, router)
+        state = current and (current.get("UpdateStatus") or {}).get("State")
         if state == "completed" or router["Spec"]["Image"] == before["Spec"]["Image"]:
             raise
         # Otherwise, each task that the cluster starts from now on would fail too.
-        update_router(client, {key: before["Spec"][key] for key in changes.keys() & before["Spec"].keys()})
+        update_router(client, {key: value for key, value in before["Spec"].items() if key in changes})
         raise OperationFailed(f"{error.message}\nThe router's former settings are restored.") from None
     _check_default_image(client, changes)
 
 
-def _check_default_image(client: Client, changes: Json) -> None:
+def _check_default_image(client: Client, changes: api.RouterUpdate) -> None:
     """Raise OperationFailed if the cluster has given up the image that `changes` has asked for."""
     if changes.get("RenewImage") and (router := read_router(client)).get("IsImageGivenUp"):
         raise OperationFailed(router["Problem"])
 
 
-def _changes(given: dict[str, Any]) -> Json:
+def _changes(given: dict[str, FlagValue]) -> api.RouterUpdate:
     """Return the request's body for the flags."""
     if given["image"] is not None and given["default_image"]:
         raise click.UsageError("--image and --default-image cannot be combined")
     if given["replicas"] is not None and given["is_global"]:
         raise click.UsageError("--replicas and --global cannot be combined")
-    changes = {key: given[flag] for flag, key in _KEYS.items() if given[flag] is not None}
+    changes: api.RouterUpdate = omit_none(
+        HTTPPort=given["http_port"],
+        HTTPSPort=given["https_port"],
+        TLS=given["tls"],
+        Image=given["image"],
+        AccessLog=given["access_log"],
+    )
     if given["proxies"]:
         listed = [item.strip() for text in given["proxies"] for item in text.split(",")]
         changes["TrustedProxies"] = [] if listed == [_NONE] else listed
@@ -107,5 +113,7 @@ def _changes(given: dict[str, Any]) -> Json:
     return changes
 
 
-def _service_of(client: Client, router: Json) -> Json:
-    return unless_not_found(client.get, path_to("/services", router["ServiceID"])) if router["ServiceID"] else None
+def _service_of(client: Client, router: api.Router) -> api.Service | None:
+    return (
+        unless_not_found(lambda: client.get(path_to("/services", router["ServiceID"]))) if router["ServiceID"] else None
+    )

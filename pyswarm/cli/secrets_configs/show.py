@@ -2,19 +2,19 @@
 
 import base64
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
-from typing import Any
 
 import click
 
 from pyswarm.cli.output.printing import Listing, inspect_each, label_lines, print_listing
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import Command, command
+from pyswarm.cli.parsing.commands import Command, Decorator, command
 from pyswarm.cli.parsing.completion import complete_configs, complete_secrets
 from pyswarm.cli.parsing.options import filters_of, inspect_format_option, listing_flags, pretty_option
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, files_path, path_to
 from pyswarm.client.formatting import ago, go_time, natural_sort_key
+from pyswarm.common import api
 
 _SECRETS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
 _CONFIGS = "{{.ID}}\t{{.Name}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
@@ -30,12 +30,12 @@ _HEADINGS = {
 _COMPLETE = {"secret": complete_secrets, "config": complete_configs}
 
 
-def one(noun: str) -> Callable[[Any], Any]:
+def one(noun: str) -> Decorator:
     """Return a decorator that gives a command an argument for one secret or config."""
     return click.argument("name", metavar=noun.upper(), shell_complete=_COMPLETE[noun])
 
 
-def several(noun: str) -> Callable[[Any], Any]:
+def several(noun: str) -> Decorator:
     """Return a decorator that gives a command an argument for one or more secrets or configs."""
     metavar = f"{noun.upper()} [{noun.upper()}...]"
     return click.argument("references", metavar=metavar, nargs=-1, required=True, shell_complete=_COMPLETE[noun])
@@ -46,7 +46,7 @@ def _list(noun: str, listing: Listing) -> Command:
     @listing_flags
     @click.pass_obj
     def list_(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-        found = client.get(f"/{noun}s", {"filters": filters_of(filters)})
+        found = client.get(files_path(noun), {"filters": filters_of(filters)})
         now = time.time()
         rows = [
             _row(item, listing, now) for item in sorted(found, key=lambda item: natural_sort_key(item["Spec"]["Name"]))
@@ -56,7 +56,7 @@ def _list(noun: str, listing: Listing) -> Command:
     return list_
 
 
-def _row(item: Json, listing: Listing, now: float) -> Row:
+def _row(item: api.Secret, listing: Listing, now: float) -> Row:
     """Return the row of a secret or config. The driver is empty, because pyswarm has no secret drivers."""
     spec = item["Spec"]
     values = {
@@ -79,15 +79,15 @@ def _inspect(noun: str) -> Command:
     @inspect_format_option
     @click.pass_obj
     def inspect(client: Client, references: tuple[str, ...], pretty: bool, template: str) -> None:
-        def get(reference: str) -> Json:
-            return client.get(path_to(f"/{noun}s", reference))
+        def get(reference: str) -> api.Secret:
+            return client.get(path_to(files_path(noun), reference))
 
         inspect_each(references, get, template, partial(_pretty, noun), pretty)
 
     return inspect
 
 
-def _pretty(noun: str, item: Json) -> Iterator[str]:
+def _pretty(noun: str, item: api.Secret) -> Iterator[str]:
     """Yield the lines of --pretty, with Docker's spaces and tabs. Docker's output has no line `Revision`."""
     first, second = ("\t\t\t", "            \t") if noun == "config" else ("              ", "        ")
     yield f"ID:{first}{item['ID']}"

@@ -13,7 +13,8 @@ from pyswarm.cli.output.printing import remove_each
 from pyswarm.cli.parsing.commands import Command, command
 from pyswarm.cli.parsing.options import LABEL, mapping
 from pyswarm.cli.secrets_configs.show import one, several
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, files_path, path_to
+from pyswarm.common import api
 
 _STDIN = "-"
 _MAX_READ = 1000 << 10
@@ -41,10 +42,10 @@ def _create(noun: str) -> Command:
     @click.option("--template-driver", default="", help="Driver that fills in templates in the data: golang.")
     @click.pass_obj
     def create(client: Client, name: str, file: str, label: tuple[str, ...], template_driver: str) -> None:
-        spec: Json = {"Name": name, "Labels": mapping(label), "Data": _read_data(file)}
+        spec: api.SecretSpec = {"Name": name, "Labels": mapping(label), "Data": _read_data(file)}
         if template_driver:
             spec["Templating"] = {"Name": template_driver}
-        click.echo(client.post(f"/{noun}s/create", spec)["ID"])
+        click.echo(client.post(ApiPath[api.Created](f"/{noun}s/create"), spec)["ID"])
 
     return create
 
@@ -65,9 +66,10 @@ def _update(noun: str) -> Command:
     ) -> None:
         if file is None and not (label_add or label_rm):
             raise click.UsageError(f"nothing to change: give a file with the {noun}'s new data (- for standard input)")
-        path = path_to(f"/{noun}s", name)
+        path = path_to(files_path(noun), name)
         if file is not None:
-            path = f"/{noun}s/{client.post(f'/pyswarm{path}/versions', {'Data': _read_data(file)})['ID']}"
+            version = client.post(ApiPath[api.Created](f"/pyswarm{path}/versions"), {"Data": _read_data(file)})
+            path = path_to(files_path(noun), version["ID"])
         found = client.get(path)
         if label_add or label_rm:
             found["Spec"]["Labels"] = change_labels(found["Spec"].get("Labels") or {}, label_add, label_rm, noun)
@@ -82,7 +84,7 @@ def _remove(noun: str) -> Command:
     @several(noun)
     @click.pass_obj
     def remove(client: Client, references: tuple[str, ...]) -> None:
-        remove_each(client, f"/{noun}s", references)
+        remove_each(client, files_path(noun), references)
 
     return remove
 

@@ -1,19 +1,21 @@
 """Apply the flags of `service update` to a service's spec (the API's JSON), without I/O."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import deepcopy
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import click
 
 from core.host_addresses import PortHolders
+from pyswarm.cli.parsing.commands import FlagValue
 from pyswarm.cli.service.flags import apply_shared
 from pyswarm.cli.service.lists import by_key, change_lists, change_mapping
 from pyswarm.cli.service.mode import change_mode
 from pyswarm.cli.service.routes import change_routes
 from pyswarm.cli.service.secrets_configs import remove_references
-from pyswarm.client.connection import Json
 from pyswarm.client.formatting import tagged_image_name
+from pyswarm.common import api
+from pyswarm.common.json_objects import with_named_fields
 
 T = TypeVar("T")
 
@@ -21,7 +23,7 @@ _REMOVAL = "_rm"
 """The parameter name of each -rm flag ends with this text."""
 
 
-def change_spec(spec: Json, given: dict[str, Any]) -> None:
+def change_spec(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
     """Apply the flags of `service update` to `spec`.
 
     The flags --network-add, --network-rm, --secret-add and --config-add are ignored here, because they need ids from
@@ -59,7 +61,7 @@ def env_key(variable: str) -> str:
     return variable.partition("=")[0]
 
 
-def _check_targets(mounts: Sequence[Json]) -> None:
+def _check_targets(mounts: Sequence[api.Mount]) -> None:
     """Raise ClickException if two added mounts have the same target, because one mount would replace the other."""
     targets = [mount["Target"] for mount in mounts]
     for target in targets:
@@ -67,12 +69,15 @@ def _check_targets(mounts: Sequence[Json]) -> None:
             raise click.ClickException(f"duplicate mount target: {target}")
 
 
-def _change(section: Json, field: str, add: Sequence[T], remove: Sequence[str], key: Callable[[T], str]) -> None:
+def _change(
+    section: Mapping[str, object], field: str, add: Sequence[T], remove: Sequence[str], key: Callable[[T], str]
+) -> None:
     if add or remove:
-        section[field] = by_key(section.get(field) or [], add, remove, key)
+        fields = with_named_fields(section)
+        fields[field] = by_key(fields.get(field) or [], add, remove, key)
 
 
-def _change_ports(spec: Json, add: Sequence[Json], remove: Sequence[Sequence[Json]]) -> None:
+def _change_ports(spec: api.ServiceSpec, add: Sequence[api.Port], remove: Sequence[Sequence[api.Port]]) -> None:
     """Remove ports by target, protocol, mode and, if it is given, host address. Then add ports.
 
     An added port replaces the same port on overlapping addresses, so `127.0.0.1:80:80` replaces `80:80`.
@@ -94,15 +99,15 @@ def _change_ports(spec: Json, add: Sequence[Json], remove: Sequence[Sequence[Jso
     endpoint["Ports"] = [ports[key] for key in sorted(ports, key=lambda key: (key[1], key))]
 
 
-def _binding(port: Json) -> tuple[tuple[int, str, str], int, str]:
+def _binding(port: api.Port) -> tuple[tuple[int, str, str], int, str]:
     return _port_key(port), port.get("PublishedPort", 0), port.get("HostIP", "")
 
 
-def _port_key(port: Json) -> tuple[int, str, str]:
+def _port_key(port: api.Port) -> tuple[int, str, str]:
     return port["TargetPort"], port.get("Protocol", "tcp"), port.get("PublishMode", "ingress")
 
 
-def unmatched_removals(spec: Json, given: dict[str, Any]) -> Iterator[str]:
+def unmatched_removals(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> Iterator[str]:
     """Yield a warning for each value of an -rm flag that matches nothing in the service's present `spec`."""
     unset = {flag: () if isinstance(value, tuple) else None for flag, value in given.items()}
     before = _content(spec)
@@ -119,7 +124,7 @@ def removed_nothing(flag: str, value: str) -> str:
     return f"{flag} {value} removed nothing: the service does not have it"
 
 
-def _content(value: Json) -> Json:
+def _content(value: object) -> object:
     """Return `value` without empty fields and with sorted lists, to compare specs by what they contain."""
     if isinstance(value, dict):
         return {key: content for key, item in value.items() if (content := _content(item))}
@@ -128,7 +133,7 @@ def _content(value: Json) -> Json:
     return value
 
 
-def _shown(value: str | list[Json]) -> str:
+def _shown(value: str | list[api.Port]) -> str:
     """Return the value of an -rm flag as text.
 
     The text of a port includes the mode, so that users see why `--publish-rm 80` does not remove a port in host mode.
@@ -137,5 +142,5 @@ def _shown(value: str | list[Json]) -> str:
         return value
     fields = {"target": "TargetPort", "protocol": "Protocol", "mode": "PublishMode", "host_ip": "HostIP"}
     return " ".join(
-        ",".join(f"{name}={port[field]}" for name, field in fields.items() if field in port) for port in value
+        ",".join(f"{name}={port.get(field)}" for name, field in fields.items() if field in port) for port in value
     )

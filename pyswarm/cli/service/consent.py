@@ -8,11 +8,12 @@ import click
 from core.model.router import AcmeSettings
 from core.settings.acme import describe_terms, directory_of, has_consent
 from core.settings.routes import AUTO, tls_of, valid_routes
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.router import read_router, update_router
+from pyswarm.common import api
 
 
-def offer_consent(client: Client, specs: Iterable[Json]) -> None:
+def offer_consent(client: Client, specs: Iterable[api.ServiceSpec]) -> None:
     """In a terminal, ask for consent to the authority's terms if a route in the services' `specs` needs it."""
     routes = (route for spec in specs for route in valid_routes(spec.get("Labels") or {}))
     name = next((host for route in routes for host in route.hosts if tls_of(route, host) == AUTO), None)
@@ -25,5 +26,5 @@ def offer_consent(client: Client, specs: Iterable[Json]) -> None:
         update_router(client, {"ACME": {"AcceptedDirectory": directory_of(settings)}})
 
 
-def consent_of(acme: Json) -> AcmeSettings:
+def consent_of(acme: api.AcmeSettings) -> AcmeSettings:
     return AcmeSettings(acme["Directory"], accepted_directory=acme["AcceptedDirectory"])

@@ -3,13 +3,12 @@
 import itertools
 import random
 from collections.abc import Sequence
-from typing import Any
 
 import click
 
 from pyswarm.cli.output.printing import print_once
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
 from pyswarm.cli.service.change import env_key
 from pyswarm.cli.service.consent import offer_consent
@@ -23,13 +22,15 @@ from pyswarm.cli.service.routes import ROUTE, change_routes
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.cli.volume.notes import print_plan
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 _ADJECTIVES = "brave calm clever eager fair gentle happy keen kind lively merry nimble proud quick sharp steady wise"
 _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx marten otter owl puffin raven seal wren"
@@ -79,7 +80,7 @@ def _random_name() -> str:
 @create_lists
 @shared_flags
 @click.pass_obj
-def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: Any) -> None:
+def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: FlagValue) -> None:
     name = given["name"] or _random_name()
     spec = service_spec(name, image, arguments, given)
     check_known_fields(client, spec)
@@ -92,42 +93,40 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
     headers = headers_to_store(client, image, Console().warn) if given["with_registry_auth"] else {}
     warning = "" if given["no_resolve_image"] else pin_image(client, template, headers)
     if given["dry_run"]:
-        print_explanation(client.post("/pyswarm/services/dry-run", spec), is_dry_run=True)
+        print_explanation(client.post(ApiPath[api.Explanation]("/pyswarm/services/dry-run"), spec), is_dry_run=True)
         print_plan(client, [spec])
         check_services(client, [spec], Console())
         return
     offer_consent(client, [spec])
-    created = client.post("/services/create", spec, headers=headers)
+    created = client.post(ApiPath[api.Created]("/services/create"), spec, headers=headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):
         print_once(text)
     click.echo(created["ID"])
     follow_change(client, {**created, "Spec": spec}, created["ID"], given["detach"], given["quiet"])
 
 
-def _follow_main(client: Client, spec: Json, given: dict[str, Any]) -> None:
+def _follow_main(client: Client, spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
     """Give a sidecar the mode of its main service, unless the user has chosen one."""
     if given["replicas"] is not None:
         check_scalable(spec, given["replicas"])
-    main = unless_not_found(client.get, path_to("/services", main_of(spec)))
+    main = unless_not_found(lambda: client.get(path_to("/services", main_of(spec))))
     if main and given["mode"] is None:
         spec["Mode"] = {kind: {} for kind in main["Spec"]["Mode"]}
 
 
-def service_spec(name: str, image: str, arguments: Sequence[str], given: dict[str, Any]) -> Json:
+def service_spec(name: str, image: str, arguments: Sequence[str], given: dict[str, FlagValue]) -> api.ServiceSpec:
     """Return the API's service spec for the flags in `given`. Raises click.ClickException."""
-    container: Json = {"Image": tagged_image_name(image), "Init": False}
-    for field, value in (
-        ("Args", list(arguments)),
-        ("Env", by_key([], [*itertools.chain(*given["env_file"]), *given["env"]], (), env_key)),
-        ("Labels", mapping(given["container_label"])),
-        ("Mounts", list(given["mount"])),
-    ):
-        if value:
-            container[field] = value
-    template: Json = {"ContainerSpec": container}
+    container: api.ContainerSpec = {"Image": tagged_image_name(image), "Init": False}
+    container |= omit_zero(
+        Args=list(arguments),
+        Env=by_key([], [*itertools.chain(*given["env_file"]), *given["env"]], (), env_key),
+        Labels=mapping(given["container_label"]),
+        Mounts=list(given["mount"]),
+    )
+    template: api.TaskSpec = {"ContainerSpec": container}
     if given["constraint"]:
         template["Placement"] = {"Constraints": list(given["constraint"])}
-    spec: Json = {
+    spec: api.ServiceSpec = {
         "Name": name,
         "Labels": mapping(given["label"]),
         "TaskTemplate": template,

@@ -1,6 +1,6 @@
 """`service explain`, `task explain` and `service create --dry-run`: what is wrong, and where tasks can run."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import click
 
@@ -9,8 +9,9 @@ from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import Choice
 from pyswarm.cli.service.arguments import service_argument
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.texts.findings import NOTE, findings_of, indented, labelled
+from pyswarm.common import api
 
 explain_format_option = click.option(
     "--format", "shown_as", type=Choice(["table", "json"]), default="table", show_default=True
@@ -34,7 +35,9 @@ task = Group(
 @explain_format_option
 @click.pass_obj
 def explain_service(client: Client, service: str, shown_as: str) -> None:
-    print_explanation(client.get(path_to("/pyswarm/services", service) + "/explain"), shown_as)
+    print_explanation(
+        client.get(ApiPath[api.Explanation](path_to("/pyswarm/services", service) + "/explain")), shown_as
+    )
 
 
 @command("explain", "Show why a task waits or has failed, and how to fix it.")
@@ -42,10 +45,10 @@ def explain_service(client: Client, service: str, shown_as: str) -> None:
 @explain_format_option
 @click.pass_obj
 def explain_task(client: Client, task: str, shown_as: str) -> None:
-    print_explanation(client.get(path_to("/pyswarm/tasks", task) + "/explain"), shown_as)
+    print_explanation(client.get(ApiPath[api.Explanation](path_to("/pyswarm/tasks", task) + "/explain")), shown_as)
 
 
-def print_explanation(found: Json, shown_as: str = "table", is_dry_run: bool = False) -> None:
+def print_explanation(found: api.Explanation, shown_as: str = "table", is_dry_run: bool = False) -> None:
     """Print the API's explanation of a service or task.
 
     If `is_dry_run` is set, `found` is the API's response to a dry run.
@@ -61,7 +64,7 @@ def print_explanation(found: Json, shown_as: str = "table", is_dry_run: bool = F
             print_text(line)
 
 
-def _summary(found: Json) -> Iterator[str]:
+def _summary(found: api.Explanation) -> Iterator[str]:
     """Yield the lines above the table of nodes."""
     findings, message = findings_of(found), found["Message"]
     if "TaskID" in found or not findings:
@@ -74,7 +77,7 @@ def _summary(found: Json) -> Iterator[str]:
     yield from labelled(findings)
 
 
-def _rows(nodes: Json, is_dry_run: bool) -> Iterator[tuple[str, str, str]]:
+def _rows(nodes: Sequence[api.NodeVerdict], is_dry_run: bool) -> Iterator[tuple[str, str, str]]:
     """Yield one or more rows for each node. Only the first row has the node's name and number of tasks."""
     for node in nodes:
         number = node.get("Planned" if is_dry_run else "Tasks", 0)

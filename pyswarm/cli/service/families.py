@@ -1,21 +1,18 @@
 """The flags for canary updates, cron jobs, autoscaling and sidecars."""
 
-from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
 
 import click
 
 from core.settings.autoscale import valid_autoscale
 from core.settings.label_families import Family, InvalidLabel, Setting, label_text
+from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed, Switch
-from pyswarm.client.connection import Json
 from pyswarm.client.inputs.families import AUTOSCALE, CANARY, CRON, FAMILIES, SIDECAR
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import main_of
-
-F = TypeVar("F", bound=Callable[..., Any])
+from pyswarm.common import api
 
 _MAIN = SIDECAR.settings["service"]
 sidecar_option = click.option(f"--{_MAIN.flag}", metavar=_MAIN.form, shell_complete=complete_services, help=_MAIN.help)
@@ -36,7 +33,7 @@ def removal_flags(command: F) -> F:
     return command
 
 
-def change_families(spec: Json, given: dict[str, Any]) -> None:
+def change_families(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
     """Write the given flags into the labels of `spec`. An empty value removes a setting. Raises ClickException."""
     for family in FAMILIES:
         flags = {row.label: row.flag for row in family.settings.values()}
@@ -58,7 +55,7 @@ def change_families(spec: Json, given: dict[str, Any]) -> None:
         raise click.ClickException("--cron needs a job: create the service with the mode replicated-job or global-job")
 
 
-def check_scalable(spec: Json, count: int) -> None:
+def check_scalable(spec: api.ServiceSpec, count: int) -> None:
     """Raise ClickException if a user's number of replicas would have no effect on the service."""
     name, settings = spec["Name"], valid_autoscale(spec.get("Labels") or {})
     if main := main_of(spec):
@@ -70,7 +67,7 @@ def check_scalable(spec: Json, count: int) -> None:
         )
 
 
-def _attributes(family: Family[Any], row: Setting) -> dict[str, Any]:
+def _attributes(family: Family[FlagValue], row: Setting) -> dict[str, FlagValue]:
     if not row.form:
         return {"cls": Switch, "help": row.help}
     text = f"{row.help.removesuffix('.')} (default {row.default})." if row.default else row.help
@@ -79,7 +76,7 @@ def _attributes(family: Family[Any], row: Setting) -> dict[str, Any]:
     return {"metavar": row.form, "help": text}
 
 
-def _check(labels: dict[str, str], family: Family[Any], flags: dict[str, str]) -> None:
+def _check(labels: dict[str, str], family: Family[FlagValue], flags: dict[str, str]) -> None:
     try:
         family.read(labels)
     except InvalidLabel as error:

@@ -1,10 +1,10 @@
 """Flags that `service create` and `service update` share, and their effects on a service's spec."""
 
-from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Any, TypeVar
+from collections.abc import Collection, Iterable, Sequence
 
 import click
 
+from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.options import (
     COMMAND,
     COUNT,
@@ -22,16 +22,15 @@ from pyswarm.cli.parsing.options import (
 )
 from pyswarm.cli.service.families import change_families, family_flags
 from pyswarm.cli.service.run_options import apply_single, single_flags
-from pyswarm.client.connection import Json
-
-F = TypeVar("F", bound=Callable[..., Any])
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 
 detach_option = click.option(
     "-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the service to converge."
 )
 quiet_progress_option = click.option("-q", "--quiet", is_flag=True, help="Suppress progress output.")
 
-_Flag = tuple[Sequence[str], dict[str, Any]]
+_Flag = tuple[Sequence[str], dict[str, FlagValue]]
 
 
 def _replacement_flags(verb: str, done: str, actions: Sequence[str]) -> Sequence[_Flag]:
@@ -120,26 +119,11 @@ _SHARED: Sequence[_Flag] = (
     ),
 )
 
-_HEALTH_FIELDS = {
-    "health_interval": "Interval",
-    "health_timeout": "Timeout",
-    "health_retries": "Retries",
-    "health_start_period": "StartPeriod",
-    "health_start_interval": "StartInterval",
-}
 _ALL = "ALL"
 _RESET = "RESET"
 """Discards the service's previous list of capabilities."""
-_DEFAULT_RESTART = {"Condition": "any", "Delay": 5 * 10**9, "MaxAttempts": 0}
-_REPLACEMENT = {
-    "parallelism": "Parallelism",
-    "delay": "Delay",
-    "monitor": "Monitor",
-    "failure_action": "FailureAction",
-    "max_failure_ratio": "MaxFailureRatio",
-    "order": "Order",
-}
-_DEFAULT_REPLACEMENT = {
+_DEFAULT_RESTART: api.RestartPolicy = {"Condition": "any", "Delay": 5 * 10**9, "MaxAttempts": 0}
+_DEFAULT_REPLACEMENT: api.UpdateConfig = {
     "Parallelism": 1,
     "FailureAction": "pause",
     "Monitor": 5 * 10**9,
@@ -155,26 +139,24 @@ def shared_flags(command: F) -> F:
     return detach_option(quiet_progress_option(command))
 
 
-def apply_shared(spec: Json, given: dict[str, Any]) -> None:
+def apply_shared(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
     """Write the given flags into `spec`. Raises click.ClickException.
 
     A new section, such as RestartPolicy, starts with Docker's defaults.
     """
     template = spec["TaskTemplate"]
     container = template["ContainerSpec"]
-    _put(
-        container,
-        given,
-        entrypoint="Command",
-        hostname="Hostname",
-        user="User",
-        workdir="Dir",
-        stop_signal="StopSignal",
-        stop_grace_period="StopGracePeriod",
-        init="Init",
-        tty="TTY",
-        read_only="ReadOnly",
-        oom_score_adj="OomScoreAdj",
+    container |= omit_none(
+        Command=given["entrypoint"],
+        Hostname=given["hostname"],
+        User=given["user"],
+        Dir=given["workdir"],
+        StopSignal=given["stop_signal"],
+        StopGracePeriod=given["stop_grace_period"],
+        Init=given["init"],
+        TTY=given["tty"],
+        ReadOnly=given["read_only"],
+        OomScoreAdj=given["oom_score_adj"],
     )
     if given["no_entrypoint"]:
         if given["entrypoint"] is not None:
@@ -187,60 +169,55 @@ def apply_shared(spec: Json, given: dict[str, Any]) -> None:
     _apply_resources(template, given)
     _apply_log_driver(template, given)
     if given["endpoint_mode"] is not None:
-        _section(spec, "EndpointSpec", {})["Mode"] = given["endpoint_mode"]
+        spec["EndpointSpec"] = {**(spec.get("EndpointSpec") or {}), "Mode": given["endpoint_mode"]}
     if given["replicas_max_per_node"] is not None:
-        _section(template, "Placement", {})["MaxReplicas"] = given["replicas_max_per_node"]
-    restart = {
-        "restart_condition": "Condition",
-        "restart_delay": "Delay",
-        "restart_max_attempts": "MaxAttempts",
-        "restart_window": "Window",
-    }
-    if _any_set(given, restart):
-        _put(_section(template, "RestartPolicy", _DEFAULT_RESTART), given, **restart)
-    for verb, section in (("update", "UpdateConfig"), ("rollback", "RollbackConfig")):
-        fields = {f"{verb}_{flag}": field for flag, field in _REPLACEMENT.items()}
-        if _any_set(given, fields):
-            _put(_section(spec, section, _DEFAULT_REPLACEMENT), given, **fields)
+        template["Placement"] = {**(template.get("Placement") or {}), "MaxReplicas": given["replicas_max_per_node"]}
+    restart: api.RestartPolicy = omit_none(
+        Condition=given["restart_condition"],
+        Delay=given["restart_delay"],
+        MaxAttempts=given["restart_max_attempts"],
+        Window=given["restart_window"],
+    )
+    if restart:
+        template["RestartPolicy"] = {**template.get("RestartPolicy", _DEFAULT_RESTART), **restart}
+    if update := _replacement("update", given):
+        spec["UpdateConfig"] = {**spec.get("UpdateConfig", _DEFAULT_REPLACEMENT), **update}
+    if rollback := _replacement("rollback", given):
+        spec["RollbackConfig"] = {**spec.get("RollbackConfig", _DEFAULT_REPLACEMENT), **rollback}
 
 
-def _apply_resources(template: Json, given: dict[str, Any]) -> None:
-    limits = {"limit_cpu": "NanoCPUs", "limit_memory": "MemoryBytes", "limit_pids": "Pids"}
-    reservations = {"reserve_cpu": "NanoCPUs", "reserve_memory": "MemoryBytes"}
-    memory = {"memory_swap": "SwapBytes", "memory_swappiness": "MemorySwappiness"}
-    if _any_set(given, {**limits, **reservations, **memory}):
-        resources = _section(template, "Resources", {})
-        _put(_section(resources, "Limits", {}), given, **limits)
-        _put(_section(resources, "Reservations", {}), given, **reservations)
-        _put(resources, given, **memory)
+def _replacement(verb: str, given: dict[str, FlagValue]) -> api.UpdateConfig:
+    return omit_none(
+        Parallelism=given[f"{verb}_parallelism"],
+        Delay=given[f"{verb}_delay"],
+        Monitor=given[f"{verb}_monitor"],
+        FailureAction=given[f"{verb}_failure_action"],
+        MaxFailureRatio=given[f"{verb}_max_failure_ratio"],
+        Order=given[f"{verb}_order"],
+    )
 
 
-def _apply_log_driver(template: Json, given: dict[str, Any]) -> None:
+def _apply_resources(template: api.TaskSpec, given: dict[str, FlagValue]) -> None:
+    limits: api.Resources = omit_none(
+        NanoCPUs=given["limit_cpu"], MemoryBytes=given["limit_memory"], Pids=given["limit_pids"]
+    )
+    reservations: api.Resources = omit_none(NanoCPUs=given["reserve_cpu"], MemoryBytes=given["reserve_memory"])
+    memory: api.Requirements = omit_none(SwapBytes=given["memory_swap"], MemorySwappiness=given["memory_swappiness"])
+    if limits or reservations or memory:
+        resources = template.setdefault("Resources", {})
+        resources.setdefault("Limits", {}).update(limits)
+        resources.setdefault("Reservations", {}).update(reservations)
+        resources.update(memory)
+
+
+def _apply_log_driver(template: api.TaskSpec, given: dict[str, FlagValue]) -> None:
     if given["log_driver"]:
-        driver = {"Name": given["log_driver"], "Options": mapping(given["log_opt"])}
-        template["LogDriver"] = {field: value for field, value in driver.items() if value}
+        template["LogDriver"] = omit_zero(Name=given["log_driver"], Options=mapping(given["log_opt"]))
     elif given["log_opt"]:
         raise click.ClickException("--log-opt needs --log-driver: give both flags")
 
 
-def _any_set(given: dict[str, Any], fields: dict[str, str]) -> bool:
-    return any(given[flag] is not None for flag in fields)
-
-
-def _section(parent: Json, name: str, default: dict[str, Json]) -> Json:
-    if parent.get(name) is None:
-        parent[name] = dict(default)
-    return parent[name]
-
-
-def _put(section: Json, given: dict[str, Any], **fields: str) -> None:
-    """`fields` maps flags to the section's fields."""
-    for flag, field in fields.items():
-        if given[flag] is not None:
-            section[field] = given[flag]
-
-
-def change_capabilities(container: Json, add: Iterable[str], drop: Iterable[str]) -> None:
+def change_capabilities(container: api.ContainerSpec, add: Iterable[str], drop: Iterable[str]) -> None:
     """Change the capabilities in the same way as Docker's command.
 
     If the service drops a capability, --cap-add only removes it from the dropped capabilities. If the service adds a
@@ -254,11 +231,11 @@ def change_capabilities(container: Json, add: Iterable[str], drop: Iterable[str]
     dropped = set() if _RESET in dropping else set(container.get("CapabilityDrop") or ())
     dropping -= adding
     added, dropped = added - dropping | adding - dropped, dropped - adding | dropping - added
-    for field, capabilities in (("CapabilityAdd", added), ("CapabilityDrop", dropped)):
-        if names := _without_redundant(capabilities - {_RESET}):
-            container[field] = names
-        else:
-            container.pop(field, None)
+    container.pop("CapabilityAdd", None)
+    container.pop("CapabilityDrop", None)
+    container |= omit_zero(
+        CapabilityAdd=_without_redundant(added - {_RESET}), CapabilityDrop=_without_redundant(dropped - {_RESET})
+    )
 
 
 def _capability_name(capability: str) -> str:
@@ -271,9 +248,15 @@ def _without_redundant(capabilities: Collection[str]) -> list[str]:
     return [_ALL] if _ALL in capabilities else sorted(capabilities)
 
 
-def change_health(container: Json, given: dict[str, Any]) -> None:
+def change_health(container: api.ContainerSpec, given: dict[str, FlagValue]) -> None:
     """Raises click.ClickException if --no-healthcheck and a --health-* flag are given."""
-    settings = {field: given[flag] for flag, field in _HEALTH_FIELDS.items() if given[flag] is not None}
+    settings: api.Healthcheck = omit_none(
+        Interval=given["health_interval"],
+        Timeout=given["health_timeout"],
+        Retries=given["health_retries"],
+        StartPeriod=given["health_start_period"],
+        StartInterval=given["health_start_interval"],
+    )
     command = given["health_cmd"]
     if given["no_healthcheck"]:
         if settings or command is not None:
@@ -282,7 +265,7 @@ def change_health(container: Json, given: dict[str, Any]) -> None:
         return
     if not settings and command is None:
         return
-    check = dict(container.get("Healthcheck") or {})
+    check = (container.get("Healthcheck") or {}).copy()
     if command is not None or check.get("Test") == ["NONE"]:
         check.pop("Test", None)
     if command:

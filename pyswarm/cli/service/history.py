@@ -11,8 +11,9 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import parse_moment
 from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.explain import explain_format_option
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.formatting import seconds_of
+from pyswarm.common import api
 
 
 @command("history", "Show what happened to a service: changes, failed tasks, lost nodes, volumes.")
@@ -22,7 +23,7 @@ from pyswarm.client.formatting import seconds_of
 @click.pass_obj
 def history(client: Client, service: str, since: str, shown_as: str) -> None:
     query = {"since": parse_moment("since", since, time.time())}
-    found = client.get(path_to("/pyswarm/services", service) + "/history", query)
+    found = client.get(ApiPath[api.History](path_to("/pyswarm/services", service) + "/history"), query)
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))
         return
@@ -35,7 +36,7 @@ def history(client: Client, service: str, since: str, shown_as: str) -> None:
         print_text(line)
 
 
-def _row(event: Json) -> tuple[str, str, str]:
+def _row(event: api.HistoryEntry) -> tuple[str, str, str]:
     first, last = _local(event["Time"]), _local(event["LastTime"])
     day = first.partition(" ")[0]
     until = f" - {last.removeprefix(day).lstrip()}" if last != first else ""

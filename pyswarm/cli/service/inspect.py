@@ -14,13 +14,16 @@ from pyswarm.cli.service.arguments import services_argument
 from pyswarm.cli.service.networks import network_names
 from pyswarm.cli.service.routes import route_lines
 from pyswarm.cli.service.run_options import pretty_lines
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.lookups import no_such_service, sidecars_of
+from pyswarm.client.stopping import mode_of
 from pyswarm.client.texts.canary import progress_of
 from pyswarm.client.texts.workloads import pretty_workload
+from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
+from pyswarm.common.references import LIST_KEY, NAME_KEY
 
 
 @command("inspect", "Display detailed information on one or more services.")
@@ -29,7 +32,7 @@ from pyswarm.common.durations import duration_in_words
 @inspect_format_option
 @click.pass_obj
 def inspect(client: Client, services: tuple[str, ...], pretty: bool, template: str) -> None:
-    def get(reference: str) -> Json:
+    def get(reference: str) -> api.Service:
         try:
             return client.get(path_to("/services", reference), {"insertDefaults": True})
         except ApiError as error:
@@ -39,14 +42,14 @@ def inspect(client: Client, services: tuple[str, ...], pretty: bool, template: s
 
     now = time.time()
 
-    def show(service: Json) -> Iterator[str]:
+    def show(service: api.Service) -> Iterator[str]:
         networks, sidecars = network_names(client, service["Spec"]), sidecars_of(client, service["Spec"]["Name"])
         return pretty_service(service, networks, now, _relaying_nodes(client, service), sidecars)
 
     inspect_each(services, get, template, show, pretty)
 
 
-def _relaying_nodes(client: Client, service: Json) -> list[str]:
+def _relaying_nodes(client: Client, service: api.Service) -> list[str]:
     """Return the nodes on which a relay process forwards the service's connections. Relays hide clients' addresses."""
     if not any(_is_on_every_node(port) for port in (service.get("Endpoint") or {}).get("Ports") or ()):
         return []
@@ -54,12 +57,12 @@ def _relaying_nodes(client: Client, service: Json) -> list[str]:
     return sorted(item["Hostname"] for item in descriptions if item.get("DataPlane") == "relay")
 
 
-def _is_on_every_node(port: Json) -> bool:
-    return bool(port.get("PublishMode", "ingress") == "ingress")
+def _is_on_every_node(port: api.Port) -> bool:
+    return port.get("PublishMode", "ingress") == "ingress"
 
 
 def pretty_service(
-    service: Json, networks: Sequence[str], now: float, relays: Sequence[str] = (), sidecars: Sequence[str] = ()
+    service: api.Service, networks: Sequence[str], now: float, relays: Sequence[str] = (), sidecars: Sequence[str] = ()
 ) -> Iterator[str]:
     """Yield the lines of --pretty.
 
@@ -111,9 +114,9 @@ def pretty_service(
     yield ""
 
 
-def _mode(mode: Json) -> Iterator[str]:
+def _mode(mode: api.Mode) -> Iterator[str]:
     """Yield the mode and its settings. Docker's command omits the settings of jobs."""
-    (name,) = mode
+    name = mode_of(mode)
     yield f"Service Mode:\t{name}"
     if name == "Replicated":
         yield f" Replicas:\t{(mode[name] or {}).get('Replicas', 1)}"
@@ -122,7 +125,7 @@ def _mode(mode: Json) -> Iterator[str]:
         yield f" At once:\t{(mode[name] or {}).get('MaxConcurrent', 1)}"
 
 
-def _placement(placement: Json) -> Iterator[str]:
+def _placement(placement: api.Placement) -> Iterator[str]:
     if constraints := placement.get("Constraints"):
         yield f" Constraints:\t[{' '.join(constraints)}]"
     if preferences := placement.get("Preferences"):
@@ -132,18 +135,18 @@ def _placement(placement: Json) -> Iterator[str]:
         yield f" Max Replicas Per Node:   {placement['MaxReplicas']}"
 
 
-def _update_status(update: Json, now: float) -> Iterator[str]:
+def _update_status(update: api.UpdateStatus | None, now: float) -> Iterator[str]:
     if not update:
         return
     yield "UpdateStatus:"
     yield f" State:\t\t{update.get('State', '')}"
-    for field, heading in (("StartedAt", "Started"), ("CompletedAt", "Completed")):
-        if update.get(field):
-            yield f" {heading}:\t{duration_in_words(now - seconds_of(update[field]))} ago"
+    for heading, at in (("Started", update.get("StartedAt")), ("Completed", update.get("CompletedAt"))):
+        if at:
+            yield f" {heading}:\t{duration_in_words(now - seconds_of(at))} ago"
     yield f" Message:\t{update.get('Message', '')}"
 
 
-def _rebalance(rebalance: Json, now: float) -> Iterator[str]:
+def _rebalance(rebalance: api.Rebalance | None, now: float) -> Iterator[str]:
     """Yield the state of the last `service rebalance`, which Docker does not have."""
     if not rebalance:
         return
@@ -156,7 +159,7 @@ def _rebalance(rebalance: Json, now: float) -> Iterator[str]:
         yield f" Message:\t{error}"
 
 
-def _update_config(heading: str, order: str, config: Json) -> Iterator[str]:
+def _update_config(heading: str, order: str, config: api.UpdateConfig | None) -> Iterator[str]:
     if not config:
         return
     yield f"{heading}:"
@@ -170,7 +173,7 @@ def _update_config(heading: str, order: str, config: Json) -> Iterator[str]:
     yield f" {order} {config.get('Order', 'stop-first')}"
 
 
-def _container(container: Json) -> Iterator[str]:
+def _container(container: api.ContainerSpec) -> Iterator[str]:
     yield "ContainerSpec:"
     yield f" Image:\t\t{container['Image']}"
     for field in ("Args", "Env"):
@@ -196,16 +199,16 @@ def _container(container: Json) -> Iterator[str]:
         yield f"  Type:\t\t{mount['Type']}"
         if label := (mount.get("BindOptions") or {}).get("SELinux"):
             yield f"  SELinux:\t{label}"
-    for noun in ("Config", "Secret"):
-        references = container.get(f"{noun}s") or ()
+    for noun in ("config", "secret"):
+        references = container.get(LIST_KEY[noun]) or ()
         if references:
-            yield f"{noun}s:"
+            yield f"{LIST_KEY[noun]}:"
         for reference in references:
             yield f" Target:\t{reference['File']['Name']}"
-            yield f"  Source:\t{reference[f'{noun}Name']}"
+            yield f"  Source:\t{reference[NAME_KEY[noun]]}"
 
 
-def _log_driver(driver: Json) -> Iterator[str]:
+def _log_driver(driver: api.Driver | None) -> Iterator[str]:
     if not driver:
         return
     yield "Log Driver:"
@@ -218,7 +221,7 @@ def _log_driver(driver: Json) -> Iterator[str]:
     yield ""
 
 
-def _resources(resources: Json) -> Iterator[str]:
+def _resources(resources: api.Requirements | None) -> Iterator[str]:
     if resources is None:
         return
     yield "Resources:"
@@ -234,7 +237,7 @@ def _resources(resources: Json) -> Iterator[str]:
             yield f"  PIDs:\t\t{given['Pids']}"
 
 
-def _health(check: Json) -> Iterator[str]:
+def _health(check: api.Healthcheck | None) -> Iterator[str]:
     if not check:
         return
     yield " Healthcheck:"
@@ -247,17 +250,17 @@ def _health(check: Json) -> Iterator[str]:
         yield from (f"\t Test = {word}" for word in (*tests[:-1], f"{tests[-1]} "))
 
 
-def _kernel(container: Json) -> Iterator[str]:
+def _kernel(container: api.ContainerSpec) -> Iterator[str]:
     if container.get("CapabilityAdd") or container.get("CapabilityDrop"):
         yield "Capabilities:"
-    for heading, field in (("Add", "CapabilityAdd"), ("Drop", "CapabilityDrop")):
-        if container.get(field):
-            yield f" {heading}: {', '.join(container[field])}"
+    for heading, names in (("Add", container.get("CapabilityAdd")), ("Drop", container.get("CapabilityDrop"))):
+        if names:
+            yield f" {heading}: {', '.join(names)}"
     if container.get("Sysctls"):
         yield "SysCtls:"
     for name, value in sorted((container.get("Sysctls") or {}).items()):
         yield f" {name}: {value}" if value else f" {name}"
     if container.get("Ulimits"):
         yield "Ulimits:"
-    for limit in sorted(container.get("Ulimits") or (), key=lambda limit: str(limit["Name"])):
+    for limit in sorted(container.get("Ulimits") or (), key=lambda limit: limit["Name"]):
         yield f" {limit['Name']}: {limit['Soft']}:{limit['Hard']}"

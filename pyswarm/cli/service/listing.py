@@ -1,21 +1,21 @@
 """`service ls` and `service ps`."""
 
 from collections.abc import Sequence
-from typing import Any
 
 import click
 
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.cli.service.arguments import services_argument
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.formatting import natural_sort_key, short_id, short_image_name
 from pyswarm.client.lookups import no_such_service, resolve_node
 from pyswarm.client.texts.services import mode_and_replicas, port_ranges
 from pyswarm.client.texts.workloads import replicas_remark
+from pyswarm.common import api
 
 LISTING = Listing(
     headings={
@@ -44,7 +44,7 @@ def list_services(client: Client, filters: tuple[tuple[str, str], ...], template
     print_services(client.get("/services", {"status": True, "filters": filters_of(filters)}), template, quiet)
 
 
-def print_services(services: Sequence[Json], template: str, quiet: bool) -> None:
+def print_services(services: Sequence[api.Service], template: str, quiet: bool) -> None:
     rows = [_row(found) for found in sorted(services, key=lambda found: natural_sort_key(found["Spec"]["Name"]))]
     print_listing(LISTING, rows, template, quiet)
 
@@ -53,7 +53,7 @@ def print_services(services: Sequence[Json], template: str, quiet: bool) -> None
 @services_argument
 @task_flags
 @click.pass_obj
-def ps(client: Client, /, services: tuple[str, ...], filters: tuple[tuple[str, str], ...], **shown: Any) -> None:
+def ps(client: Client, /, services: tuple[str, ...], filters: tuple[tuple[str, str], ...], **shown: FlagValue) -> None:
     wanted = filters_of(filters)
     if "node" in wanted:
         wanted["node"] = {resolve_node(client, reference): True for reference in wanted["node"]}
@@ -72,7 +72,7 @@ def ps(client: Client, /, services: tuple[str, ...], filters: tuple[tuple[str, s
         raise click.ClickException("\n".join(missing))
 
 
-def service_id(reference: str, by_id: Sequence[Json], by_name: Sequence[Json]) -> str:
+def service_id(reference: str, by_id: Sequence[api.Service], by_name: Sequence[api.Service]) -> str:
     """Return the id of a service. `reference` is its id, its name, or a unique prefix of its id.
 
     Return an empty string if no service matches. Raises click.ClickException if the prefix matches several services.
@@ -85,7 +85,7 @@ def service_id(reference: str, by_id: Sequence[Json], by_name: Sequence[Json]) -
     return str([*exact, *with_prefix, ""][0])
 
 
-def _row(found: Json) -> Row:
+def _row(found: api.Service) -> Row:
     mode, replicas = mode_and_replicas(found)
     if remark := replicas_remark(found):
         replicas = f"{replicas.partition(' ')[0]} ({remark})"

@@ -1,20 +1,19 @@
 """Repeatable flags, such as --dns: `service create` takes --dns, `service update` takes --dns-add and --dns-rm."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address
-from typing import Any, TypeVar
 
 import click
 
 from core.errors import InvalidArgument
+from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.options import LABEL, Parsed, mapping
 from pyswarm.cli.service import run_options
-from pyswarm.client.connection import Json
-
-F = TypeVar("F", bound=Callable[..., Any])
+from pyswarm.common import api
+from pyswarm.common.json_objects import with_named_fields
 
 _ULIMIT = re.compile(r"([a-z]+)=(-?\d+)(?::(-?\d+))?")
 _ULIMITS = "core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack"
@@ -32,10 +31,10 @@ class ListFlag:
     what: str
     help: str
     path: tuple[str, ...]
-    type: Any = None
-    key: Callable[[Any], str] = str
+    type: FlagValue = None
+    key: Callable[[FlagValue], str] = str
     """Function that returns an item's key. The value of a -rm flag is such a key."""
-    without: Callable[[Any, Sequence[str]], Any] | None = None
+    without: Callable[[FlagValue, Sequence[str]], FlagValue] | None = None
     """Function that removes values from an item, such as names from a line of a hosts file. It returns None if no value
     is left."""
     is_sorted: bool = False
@@ -80,7 +79,7 @@ def parse_host(text: str) -> str:
     return f"{address} {name}"
 
 
-def parse_ulimit(text: str) -> Json:
+def parse_ulimit(text: str) -> api.Ulimit:
     match = _ULIMIT.fullmatch(text)
     if match is None:
         raise InvalidArgument(f"invalid ulimit argument: {text}: write it like nofile=1024:2048")
@@ -94,21 +93,23 @@ def parse_ulimit(text: str) -> Json:
     return {"Name": match[1], "Hard": hard, "Soft": soft}
 
 
-def parse_generic(text: str) -> Json:
+def parse_generic(text: str) -> api.GenericResource:
     kind, _, number = text.partition("=")
     if not kind or not re.fullmatch(r"[0-9]{1,18}", number):
         raise InvalidArgument(f"invalid generic resource {text!r}: write it like gpu=2")
     return {"DiscreteResourceSpec": {"Kind": kind, "Value": int(number)}}
 
 
-def parse_preference(text: str) -> Json:
+def parse_preference(text: str) -> api.Preference:
     if not text.startswith(_SPREAD):
         raise InvalidArgument(f"invalid placement preference {text!r}: write it like spread=node.labels.zone")
     return {"Spread": {"SpreadDescriptor": text.removeprefix(_SPREAD)}}
 
 
-def _kind(resource: Json) -> str:
-    return str((resource.get("DiscreteResourceSpec") or resource.get("NamedResourceSpec") or {}).get("Kind", ""))
+def _kind(resource: api.GenericResource) -> str:
+    return (resource.get("DiscreteResourceSpec") or resource.get("NamedResourceSpec") or api.NamedResource()).get(
+        "Kind", ""
+    )
 
 
 def _without_hosts(line: str, remove: Sequence[str]) -> str | None:
@@ -163,7 +164,7 @@ LIST_FLAGS = (
         "Ulimits, like nofile=1024:2048.",
         (*_CONTAINER, "Ulimits"),
         Parsed("ulimit", parse_ulimit),
-        key=lambda limit: str(limit["Name"]),
+        key=lambda limit: limit["Name"],
         is_sorted=True,
     ),
     *(
@@ -174,7 +175,7 @@ LIST_FLAGS = (
             (*_CONTAINER, "RunOptions", option.field),
             run_options.type_of(option),
             key=partial(run_options.key_of, option),
-            without=partial(run_options.unless_named, option),
+            without=run_options.unless_named,
         )
         for option in run_options.REPEATABLE
     ),
@@ -195,7 +196,9 @@ def update_lists(command: F) -> F:
     return add_and_remove("sysctl", "a kernel parameter", " by its name", LABEL)(command)
 
 
-def add_and_remove(name: str, what: str, remove_by: str = "", add: Any = None, remove: Any = None) -> Callable[[F], F]:
+def add_and_remove(
+    name: str, what: str, remove_by: str = "", add: FlagValue = None, remove: FlagValue = None
+) -> Callable[[F], F]:
     """Return a decorator that adds `--NAME-add` and `--NAME-rm` to a command."""
 
     def decorate(command: F) -> F:
@@ -205,7 +208,7 @@ def add_and_remove(name: str, what: str, remove_by: str = "", add: Any = None, r
     return decorate
 
 
-def set_lists(template: Json, given: dict[str, Any]) -> None:
+def set_lists(template: api.TaskSpec, given: dict[str, FlagValue]) -> None:
     """Write the repeatable flags of `service create` into a task template."""
     for flag in LIST_FLAGS:
         if given[flag.parameter]:
@@ -215,7 +218,7 @@ def set_lists(template: Json, given: dict[str, Any]) -> None:
         template["ContainerSpec"]["Sysctls"] = mapping(given["sysctl"])
 
 
-def change_lists(template: Json, given: dict[str, Any]) -> None:
+def change_lists(template: api.TaskSpec, given: dict[str, FlagValue]) -> None:
     """Apply the -add and -rm flags of `service update` to a task template. Raises click.ClickException."""
     for flag in LIST_FLAGS:
         add, remove = given[f"{flag.parameter}_add"], given[f"{flag.parameter}_rm"]
@@ -231,14 +234,16 @@ def change_lists(template: Json, given: dict[str, Any]) -> None:
     change_mapping(template["ContainerSpec"], "Sysctls", given["sysctl_add"], given["sysctl_rm"])
 
 
-def _check_removals(flag: ListFlag, items: Sequence[Any], remove: Sequence[str]) -> None:
+def _check_removals(flag: ListFlag, items: Sequence[FlagValue], remove: Sequence[str]) -> None:
     """Raise click.ClickException if a value to remove matches no item."""
     for value in remove:
         if value not in map(flag.key, items):
             raise click.ClickException(f"could not find {flag.name} `{value}` to remove it")
 
 
-def by_key(items: Sequence[Any], add: Sequence[Any], remove: Sequence[str], key: Callable[[Any], str]) -> list[Any]:
+def by_key(
+    items: Sequence[FlagValue], add: Sequence[FlagValue], remove: Sequence[str], key: Callable[[FlagValue], str]
+) -> list[FlagValue]:
     """Return the items whose key is not in `remove`, together with the items of `add`.
 
     An added item replaces an item with the same key.
@@ -247,19 +252,21 @@ def by_key(items: Sequence[Any], add: Sequence[Any], remove: Sequence[str], key:
     return list({**kept, **{key(item): item for item in add}}.values())
 
 
-def change_mapping(section: Json, field: str, add: Sequence[str], remove: Sequence[str]) -> None:
+def change_mapping(section: Mapping[str, object], field: str, add: Sequence[str], remove: Sequence[str]) -> None:
     """Change a mapping such as labels. `add` contains `key=value` texts, and `remove` contains keys."""
     if add or remove:
-        kept = {name: value for name, value in (section.get(field) or {}).items() if name not in remove}
-        section[field] = {**kept, **mapping(add)}
+        fields = with_named_fields(section)
+        kept = {name: value for name, value in (fields.get(field) or {}).items() if name not in remove}
+        fields[field] = {**kept, **mapping(add)}
 
 
-def _section_and_field(template: Json, flag: ListFlag) -> tuple[Json, str]:
+def _section_and_field(template: api.TaskSpec, flag: ListFlag) -> tuple[dict[str, FlagValue], str]:
     """Return the section of a task template that contains the flag's list, and the list's name.
 
     Missing sections are created.
     """
     *outer, last = flag.path
+    section = with_named_fields(template)
     for name in outer:
-        template = template.setdefault(name, {})
-    return template, last
+        section = section.setdefault(name, {})
+    return section, last

@@ -2,28 +2,26 @@
 
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, TypeVar
 
 import click
 
 from core.docker.log_frames import STDERR, SYSTEM, FrameParser
 from core.text import printable
 from pyswarm.cli.output.task_list import Names
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import F, FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import no_resolve_option, no_trunc_option, parse_moment
-from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.errors import NOT_FOUND, ApiError, unless_not_found
+from pyswarm.client.connection import Client, path_to
+from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import short_id
 from pyswarm.client.log_lines import Details, split
 from pyswarm.client.lookups import no_such_service
 from pyswarm.client.texts.workloads import zoned_time
-
-F = TypeVar("F", bound=Callable[..., Any])
+from pyswarm.common import api
 
 
 def log_flags(command: F) -> F:
@@ -57,7 +55,7 @@ def log_flags(command: F) -> F:
 @click.argument("target", metavar="SERVICE|TASK", shell_complete=complete_services)
 @log_flags
 @click.pass_obj
-def logs(client: Client, /, target: str, **given: Any) -> None:
+def logs(client: Client, /, target: str, **given: FlagValue) -> None:
     source = _find(client, target)
     if source.tty and not given["raw"]:
         raise click.ClickException("tty service logs only supported with --raw")
@@ -68,7 +66,7 @@ def print_logs(
     client: Client,
     path: str,
     slots: int,
-    given: dict[str, Any],
+    given: dict[str, FlagValue],
     is_framed: bool = True,
     query: Mapping[str, object] | None = None,
 ) -> None:
@@ -108,26 +106,20 @@ class _Target:
 
 def _find(client: Client, target: str) -> _Target:
     """Find a service, or else a task, by name or id. Raises click.ClickException if neither exists."""
-    for collection in ("/services", "/tasks"):
-        path = path_to(collection, target)
-        try:
-            found = client.get(path)
-        except ApiError as error:
-            if error.status != NOT_FOUND:
-                raise
-            continue
-        if collection == "/tasks":
-            return _Target(path, found.get("Slot", 0), _has_tty(found["Spec"]))
-        return _Target(path, replicas_of(found), _has_tty(found["Spec"]["TaskTemplate"]))
+    service_path, task_path = path_to("/services", target), path_to("/tasks", target)
+    if service := unless_not_found(lambda: client.get(service_path)):
+        return _Target(service_path, replicas_of(service), _has_tty(service["Spec"]["TaskTemplate"]))
+    if task := unless_not_found(lambda: client.get(task_path)):
+        return _Target(task_path, task.get("Slot", 0), _has_tty(task["Spec"]))
     raise click.ClickException(no_such_service(client, target, "task or service"))
 
 
-def replicas_of(service: Json) -> int:
+def replicas_of(service: api.Service) -> int:
     """Return the number of replicas; 0 if the service is global or a job."""
-    return int((service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 0))
+    return (service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 0)
 
 
-def _has_tty(task_spec: Json) -> bool:
+def _has_tty(task_spec: api.TaskSpec) -> bool:
     return bool(task_spec["ContainerSpec"].get("TTY"))
 
 
@@ -144,7 +136,7 @@ class _Prefix:
     Control characters are escaped in names and details, but not in the task's output, which may contain colours.
     """
 
-    def __init__(self, client: Client, width: int, given: dict[str, Any]) -> None:
+    def __init__(self, client: Client, width: int, given: dict[str, FlagValue]) -> None:
         self._client = client
         self._names = Names(client, not given["no_resolve"])
         self._width = width
@@ -163,9 +155,9 @@ class _Prefix:
         return f"{printable(stamp)} ".encode() + line if stamp else line
 
     def _format(self, details: Details) -> str:
-        found = unless_not_found(self._client.get, path_to("/tasks", details.task_id)) or {}
-        slot = found.get("Slot", 0)  # tasks of global services have none
-        run = f" ({zoned_time(found['ScheduledAt'])})" if "ScheduledAt" in found else ""
+        found = unless_not_found(lambda: self._client.get(path_to("/tasks", details.task_id)))
+        slot = found.get("Slot", 0) if found else 0  # tasks of global services have none
+        run = f" ({zoned_time(found['ScheduledAt'])})" if found and "ScheduledAt" in found else ""
         task = f"{self._names.service(details.service_id)}.{slot}"
         if not self._given["no_task_ids"]:
             task += f".{details.task_id if self._given['no_trunc'] else short_id(details.task_id)}"

@@ -1,15 +1,15 @@
 """--mode, --replicas and --max-concurrent of services."""
 
-from typing import Any
-
 import click
 
-from pyswarm.client.connection import Json
+from pyswarm.cli.parsing.commands import FlagValue
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none
 
 MODES = ("replicated", "global", "replicated-job", "global-job")
 
 
-def new_mode(given: dict[str, Any]) -> Json:
+def new_mode(given: dict[str, FlagValue]) -> api.Mode:
     """Return the mode of a new service. Raises click.ClickException for a flag that the mode does not support."""
     mode = given["mode"] or ("replicated-job" if given["cron"] else "replicated")
     replicas, max_concurrent = given["replicas"], given["max_concurrent"]
@@ -31,7 +31,7 @@ def new_mode(given: dict[str, Any]) -> Json:
             return {"Replicated": {} if replicas is None else {"Replicas": replicas}}
 
 
-def change_mode(mode: Json, given: dict[str, Any]) -> None:
+def change_mode(mode: api.Mode, given: dict[str, FlagValue]) -> None:
     """Apply --replicas and --max-concurrent to `mode`. Raises click.ClickException if `mode` has no such setting."""
     replicas, max_concurrent = given["replicas"], given["max_concurrent"]
     if replicas is not None:
@@ -47,6 +47,5 @@ def change_mode(mode: Json, given: dict[str, Any]) -> None:
         mode["ReplicatedJob"] = {**(mode["ReplicatedJob"] or {}), "MaxConcurrent": max_concurrent}
 
 
-def _job(max_concurrent: int | None, completions: int | None) -> Json:
-    numbers = {"MaxConcurrent": max_concurrent, "TotalCompletions": completions}
-    return {field: number for field, number in numbers.items() if number is not None}
+def _job(max_concurrent: int | None, completions: int | None) -> api.Counts:
+    return omit_none(MaxConcurrent=max_concurrent, TotalCompletions=completions)

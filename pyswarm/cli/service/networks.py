@@ -7,18 +7,19 @@ import click
 from core.errors import InvalidArgument
 from pyswarm.cli.parsing.options import Parsed
 from pyswarm.cli.service.change import removed_nothing
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.inputs.fields import fields
+from pyswarm.common import api
 
 _EXAMPLE = "write it like backend or name=backend,alias=db"
 
 
-def parse_network(text: str) -> Json:
+def parse_network(text: str) -> api.NetworkReference:
     """Parse `NAME` or `name=NAME,alias=NAME,ip=ADDRESS,driver-opt=KEY=VALUE`. Raises InvalidArgument."""
     if "=" not in text:
         return {"Target": text}
-    network: Json = {"Target": ""}
+    network: api.NetworkReference = {"Target": ""}
     for key, value in fields(text.lower()):
         if key == "name":
             network["Target"] = value.strip()
@@ -39,12 +40,14 @@ def parse_network(text: str) -> Json:
 NETWORK = Parsed("network", parse_network)
 
 
-def attached_networks(spec: Json) -> list[Json]:
+def attached_networks(spec: api.ServiceSpec) -> list[api.NetworkReference]:
     """Return the networks of a service. Some clients set them outside the task template."""
     return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or []
 
 
-def change_networks(client: Client, spec: Json, add: Sequence[Json], remove: Sequence[str]) -> list[str]:
+def change_networks(
+    client: Client, spec: api.ServiceSpec, add: Sequence[api.NetworkReference], remove: Sequence[str]
+) -> list[str]:
     """Change the networks in a service's spec.
 
     Return a warning for each network in `remove` that the spec does not have.
@@ -63,11 +66,11 @@ def change_networks(client: Client, spec: Json, add: Sequence[Json], remove: Seq
             raise click.ClickException(f"service is already attached to network {network['Target']}")
         kept.append({**network, "Target": identifier})
     spec.pop("Networks", None)
-    spec["TaskTemplate"]["Networks"] = sorted(kept, key=lambda network: str(network["Target"]))
+    spec["TaskTemplate"]["Networks"] = sorted(kept, key=lambda network: network["Target"])
     return [removed_nothing("--network-rm", name) for name, identifier in removed.items() if identifier not in before]
 
 
-def network_names(client: Client, spec: Json) -> list[str]:
+def network_names(client: Client, spec: api.ServiceSpec) -> list[str]:
     """Return the names of the networks in a service's spec, which has only their ids.
 
     A network that does not exist any more is shown by its id, as in Docker's command.
@@ -79,7 +82,7 @@ def network_names(client: Client, spec: Json) -> list[str]:
         except ApiError as error:
             if error.status != NOT_FOUND:
                 raise
-            names.append(str(network["Target"]))
+            names.append(network["Target"])
     return names
 
 
@@ -87,5 +90,5 @@ def _id_of(client: Client, name: str) -> str:
     return str(_network(client, name)["Id"])
 
 
-def _network(client: Client, reference: str) -> Json:
+def _network(client: Client, reference: str) -> api.Network:
     return client.get(path_to("/networks", reference), {"scope": "swarm"})

@@ -11,11 +11,12 @@ from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import COUNT, filters_of
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_waiting import wait_until_done
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.client.progress.report import VERIFY, Line, Report
+from pyswarm.common import api
 
 
 @command("rebalance", "Spread the tasks of services evenly over the nodes, for example after a node has come back.")
@@ -76,7 +77,7 @@ class RebalanceProgress:
     reference: str
     converged: bool = field(default=False, init=False)
 
-    def report(self, service: Json, status: Json, now: float) -> Report:
+    def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
         state = service["Rebalance"]
         count = f"{state['Moved']} {pluralize(state['Moved'], 'task')} moved"
         if error := state.get("Error"):

@@ -13,14 +13,14 @@ from core.settings.routes import (
     without_routes,
 )
 from pyswarm.cli.parsing.options import Parsed
-from pyswarm.client.connection import Json
 from pyswarm.client.inputs.routes import parse_route_flag, parse_route_key
+from pyswarm.common import api
 
 ROUTE = Parsed("route", parse_route_flag)
 ROUTE_KEY = Parsed("host[/path]", parse_route_key)
 
 
-def change_routes(spec: Json, add: Sequence[Fields], remove: Sequence[str] = ()) -> None:
+def change_routes(spec: api.ServiceSpec, add: Sequence[Fields], remove: Sequence[str] = ()) -> None:
     """Remove and add routes in the labels of `spec`. Raises InvalidArgument.
 
     A host name in `remove` stands for all its paths. An added route replaces one with the same host and path.

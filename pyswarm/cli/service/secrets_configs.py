@@ -1,22 +1,29 @@
 """The flags of `service create` and `service update` for secrets and configs."""
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Literal, TypedDict
 
 import click
 
 from core.errors import InvalidArgument
+from pyswarm.cli.parsing.commands import FlagValue
 from pyswarm.cli.parsing.options import Parsed
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client, files_path
 from pyswarm.client.inputs.fields import fields
+from pyswarm.common import api
+from pyswarm.common.references import ID_KEY, LIST_KEY, NAME_KEY, NOUNS, new_reference
 
-NOUNS = ("secret", "config")
-_FILE = {"target": "Name", "uid": "UID", "gid": "GID"}
+_FILE: Mapping[str, Literal["Name", "UID", "GID"]] = {"target": "Name", "uid": "UID", "gid": "GID"}
 
 
-def parse_reference(noun: str, text: str) -> Json:
+class _Wanted(TypedDict):
+    Name: str
+    File: api.FileTarget
+
+
+def parse_reference(noun: str, text: str) -> _Wanted:
     """Parse `NAME` or `source=NAME,target=PATH,uid=0,gid=0,mode=0444`. Raises InvalidArgument."""
-    reference: Json = {"Name": "", "File": {"Name": "", "UID": "0", "GID": "0", "Mode": 0o444}}
+    reference: _Wanted = {"Name": "", "File": {"Name": "", "UID": "0", "GID": "0", "Mode": 0o444}}
     if "," not in text and "=" not in text:
         text = f"source={text}"
     for key, value in fields(text):
@@ -51,34 +58,36 @@ SECRET = Parsed("secret", lambda text: parse_reference("secret", text))
 CONFIG = Parsed("config", lambda text: parse_reference("config", text))
 
 
-def add_references(client: Client, container: Json, given: dict[str, Any]) -> None:
+def add_references(client: Client, container: api.ContainerSpec, given: dict[str, FlagValue]) -> None:
     """Apply `--secret`, `--secret-add`, `--config` and `--config-add`. Raises click.ClickException."""
     for noun in NOUNS:
         if add := [*given.get(noun, ()), *given.get(f"{noun}_add", ())]:
-            section = f"{noun.capitalize()}s"
+            section = LIST_KEY[noun]
             container[section] = [*(container.get(section) or []), *_with_ids(client, noun, add)]
 
 
-def remove_references(container: Json, given: dict[str, Any]) -> None:
+def remove_references(container: api.ContainerSpec, given: dict[str, FlagValue]) -> None:
     """Apply `--secret-rm` and `--config-rm`, which take names and ids."""
     for noun in NOUNS:
-        section, remove = f"{noun.capitalize()}s", set(given[f"{noun}_rm"])
+        section, remove = LIST_KEY[noun], set(given[f"{noun}_rm"])
         if remove:
-            keys = (f"{noun.capitalize()}Name", f"{noun.capitalize()}ID")
+            keys = (NAME_KEY[noun], ID_KEY[noun])
             kept = [item for item in container.get(section) or [] if not remove & {item[key] for key in keys}]
             container[section] = kept
 
 
-def _with_ids(client: Client, noun: str, wanted: Sequence[Json]) -> list[Json]:
+def _with_ids(client: Client, noun: str, wanted: Sequence[_Wanted]) -> list[api.Reference]:
     """Return the API's references to the wanted secrets or configs. Raises click.ClickException."""
     files = [item["File"]["Name"] for item in wanted]
     for item in wanted:
         if files.count(item["File"]["Name"]) > 1:
             raise click.ClickException(f"duplicate {noun} target for {item['Name']} not allowed")
     names = {item["Name"]: True for item in wanted}
-    ids = {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s", {"filters": {"names": names}})}
+    ids = {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun), {"filters": {"names": names}})}
     for item in wanted:
         if item["Name"] not in ids:
             raise click.ClickException(f"{noun} not found: {item['Name']}")
-    prefix = noun.capitalize()
-    return [{"File": item["File"], f"{prefix}ID": ids[item["Name"]], f"{prefix}Name": item["Name"]} for item in wanted]
+    references = [new_reference(noun, item["Name"], item["File"]) for item in wanted]
+    for reference in references:
+        reference[ID_KEY[noun]] = ids[reference[NAME_KEY[noun]]]
+    return references

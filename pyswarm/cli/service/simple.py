@@ -11,10 +11,11 @@ from pyswarm.cli.service.arguments import service_argument, services_argument
 from pyswarm.cli.service.families import check_scalable
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.service.waiting import follow_change
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, fail_if
 from pyswarm.client.workloads import with_kept_count
+from pyswarm.common import api
 
 
 @command("scale", "Scale one or multiple replicated services.")
@@ -28,7 +29,7 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
         name, _, count = target.partition("=")
         if not (name and count):
             raise click.UsageError(f"invalid scale specifier '{target}': write it like web=3")
-    scaled: dict[str, Json] = {}
+    scaled: dict[str, api.Service] = {}
 
     def scale_one(target: str) -> None:
         name, _, count = target.partition("=")
@@ -49,7 +50,7 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
     fail_if(errors)
 
 
-def _scale(client: Client, name: str, count: str) -> Json:
+def _scale(client: Client, name: str, count: str) -> api.Service:
     """Set the number of replicas of the service `name`, and return the service. Raises click.ClickException."""
     if not (count.isascii() and count.isdigit()):
         raise click.ClickException(f"{name}: invalid replicas value {count}: write it like {name}=3")

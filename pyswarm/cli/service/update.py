@@ -1,12 +1,10 @@
 """`service update`: read the current spec, apply the flags and send the result."""
 
-from typing import Any
-
 import click
 
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
 from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.change import change_spec, unmatched_removals
@@ -50,7 +48,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @click.option("--rollback", is_flag=True, help="Rollback to previous specification.")
 @shared_flags
 @click.pass_obj
-def update(client: Client, /, service: str, **given: Any) -> None:
+def update(client: Client, /, service: str, **given: FlagValue) -> None:
     if given["rollback"] and any(value for flag, value in given.items() if flag not in _ALLOWED_WITH_ROLLBACK):
         raise click.ClickException("other flags may not be combined with --rollback")
     current = client.get(path_to("/services", service), {"insertDefaults": False})

@@ -3,13 +3,14 @@
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.volume.notes import print_problems_of
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_waiting import wait_until_converged
 from pyswarm.client.texts.workloads import schedule_line
 from pyswarm.client.workloads import is_cron_job
+from pyswarm.common import api
 
 
-def follow_change(client: Client, service: Json, reference: str, detach: bool, quiet: bool = False) -> None:
+def follow_change(client: Client, service: api.Service, reference: str, detach: bool, quiet: bool = False) -> None:
     """Wait for a service that the user has changed. With `detach`, only print its schedule and volume problems."""
     if detach:
         print_problems_of(client, [service])

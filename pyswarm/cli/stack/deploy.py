@@ -1,11 +1,9 @@
 """`stack deploy`."""
 
-from typing import Any
-
 import click
 
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.stack.flags import deploy_options, files_options, options_of, read_stack, stack_argument
 from pyswarm.cli.volume.notes import print_problems_of
@@ -29,7 +27,7 @@ _IN_BACKGROUND = (
 @files_options
 @deploy_options
 @click.pass_obj
-def deploy(client: Client, /, stack: str, **given: Any) -> None:
+def deploy(client: Client, /, stack: str, **given: FlagValue) -> None:
     options, console = options_of(given), Console(given["quiet"])
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")

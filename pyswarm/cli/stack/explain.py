@@ -7,11 +7,12 @@ import click
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.stack.flags import stack_argument
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import problem_lines, read_explanation, release_findings
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.client.lookups import services_of
 from pyswarm.client.texts.findings import NOTE, findings_of
+from pyswarm.common import api
 
 _UNCHECKED = "no-health-check"
 
@@ -42,7 +43,7 @@ def explain(client: Client, stack: str) -> None:
         print_text(f"note: {line}", err=True)
 
 
-def _notes(notes: Sequence[tuple[str, Json]]) -> Iterator[str]:
+def _notes(notes: Sequence[tuple[str, api.Finding]]) -> Iterator[str]:
     """Yield lines for pairs of a service's name and a note. Services without a health check share a line."""
     unchecked = [name for name, item in notes if item["Kind"] == _UNCHECKED]
     yield from (f"{name}: {item['Message']}" for name, item in notes if item["Kind"] != _UNCHECKED)

@@ -2,14 +2,14 @@
 
 import os
 import sys
-from collections.abc import Callable, Collection, Mapping
-from typing import Any, TypeVar
+from collections.abc import Collection, Mapping
 
 import click
 
 from core.settings.labels import STACK
 from core.settings.releases import SAFE, SWARM
 from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice, Switch
 from pyswarm.cli.service.flags import quiet_progress_option
@@ -17,17 +17,18 @@ from pyswarm.client.compose.load import Stack, load, project_name
 from pyswarm.client.compose.project import NoProject
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.inputs.files import read_all
-
-F = TypeVar("F", bound=Callable[..., Any])
+from pyswarm.common import api
 
 complete_stacks = complete_names(
-    "/services", lambda service: filter(None, [(service["Spec"]["Labels"] or {}).get(STACK)])
+    ApiPath[list[api.Service]]("/services"),
+    lambda service: filter(None, [(service["Spec"]["Labels"] or {}).get(STACK)]),
 )
 
 
-def default_stack(given: Mapping[str, Any]) -> str:
+def default_stack(given: Mapping[str, FlagValue]) -> str:
     """Return the project's name as Compose finds it. `given` may have the values of the flags of `files_options`."""
     paths = _paths(given)
     if "-" in paths:
@@ -49,7 +50,7 @@ def _stack_or_default(ctx: click.Context, param: click.Parameter, stack: str | N
 stack_argument = click.argument("stack", required=False, callback=_stack_or_default, shell_complete=complete_stacks)
 
 
-def _paths(given: Mapping[str, Any]) -> list[str]:
+def _paths(given: Mapping[str, FlagValue]) -> list[str]:
     return [path for text in given.get("files", ()) for path in text.split(",")]
 
 
@@ -79,7 +80,7 @@ def files_options(command: F) -> F:
 
 
 def read_stack(
-    given: Mapping[str, Any], name: str = "", interpolate: bool = True, wanted: Collection[str] = ()
+    given: Mapping[str, FlagValue], name: str = "", interpolate: bool = True, wanted: Collection[str] = ()
 ) -> Stack:
     """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error."""
     paths = _paths(given)
@@ -183,7 +184,7 @@ def deploy_options(command: F) -> F:
     return command
 
 
-def options_of(given: Mapping[str, Any]) -> DeployOptions:
+def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
     """Return the options for the values of the flags that `deploy_options` adds."""
     return DeployOptions(
         prune=given["prune"],

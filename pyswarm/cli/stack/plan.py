@@ -1,19 +1,18 @@
 """`stack plan`."""
 
-from typing import Any
-
 import click
 
 from core.settings.socket_mounts import service_notes
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.stack.flags import deploy_options, files_options, options_of, read_stack, stack_argument
 from pyswarm.cli.volume.notes import print_plan
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.desired import desired_stack, with_placeholder_ids
 from pyswarm.client.deployment.plan import plan_stack
 from pyswarm.client.deployment.releases import with_cluster_settings
+from pyswarm.common import api
 
 CHANGES = 2
 """The exit code if `deploy` would change anything."""
@@ -29,7 +28,7 @@ show_values_option = click.option(
 @deploy_options
 @show_values_option
 @click.pass_context
-def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: Any) -> None:
+def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
     client: Client = ctx.obj
     files, console = read_stack(given, stack), Console()
     options = with_cluster_settings(client, options_of(given), console)
@@ -47,7 +46,7 @@ def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: Any) -> 
         ctx.exit(CHANGES)
 
 
-def _print_socket_notes(service: Json) -> None:
+def _print_socket_notes(service: api.ServiceSpec) -> None:
     container = service["TaskTemplate"]["ContainerSpec"]
     sources = [mount["Source"] for mount in container.get("Mounts") or () if mount["Type"] == "bind"]
     for note in service_notes(service["Name"], container.get("Labels") or {}, sources):

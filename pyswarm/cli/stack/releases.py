@@ -10,12 +10,13 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.stack.flags import stack_argument
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import path_of, require_releases, with_cluster_settings
 from pyswarm.client.deployment.rollback import cancel_release
 from pyswarm.client.formatting import ago
 from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
+from pyswarm.common import api
 
 _WITH_CAUSES = 5
 """The causes of failures among this number of the newest releases are listed below the table."""
@@ -35,7 +36,7 @@ LISTING = Listing(
 @click.pass_obj
 def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
     require_releases(with_cluster_settings(client, DeployOptions(), Console()), "stack releases")
-    found = client.get(path_of(stack, "releases"))
+    found = client.get(ApiPath[list[api.Release]](path_of(stack, "releases")))
     if not found:
         raise click.ClickException(f"stack {stack} has no releases: only `pyswarm stack deploy` makes them")
     print_listing(LISTING, [_row(release) for release in found], template, quiet)
@@ -46,7 +47,7 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
         print_text(f"Changed since release {found[0]['Number']}, without a release: {', '.join(names)}", err=True)
 
 
-def _row(release: Json) -> Row:
+def _row(release: api.Release) -> Row:
     return Row(
         Release=str(release["Number"]),
         State=release["State"],

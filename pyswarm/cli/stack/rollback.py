@@ -1,11 +1,9 @@
 """`stack rollback`."""
 
-from typing import Any
-
 import click
 
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.service.flags import detach_option
 from pyswarm.cli.stack.flags import complete_stacks, default_stack, message_option, wait_options
 from pyswarm.cli.stack.plan import show_values_option
@@ -27,7 +25,7 @@ from pyswarm.client.lookups import services_by_name
 @wait_options
 @show_values_option
 @click.pass_obj
-def rollback(client: Client, /, stack: str | None, release: int | None, **given: Any) -> None:
+def rollback(client: Client, /, stack: str | None, release: int | None, **given: FlagValue) -> None:
     console = Console(given["quiet"])
     options = DeployOptions(
         with_registry_auth=given["with_registry_auth"],

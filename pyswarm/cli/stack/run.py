@@ -4,7 +4,6 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
 from itertools import chain
-from typing import Any
 
 import click
 
@@ -14,16 +13,18 @@ from core.settings.one_offs import SINCE
 from pyswarm.cli.output.hints import with_hint_flags
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import COMMAND, ENV, ENV_FILE
 from pyswarm.cli.stack.flags import default_stack, files_options, read_stack, source_options
 from pyswarm.cli.task.one_off import OWN_ERROR, run_one_off
 from pyswarm.client.compose.names import service_name
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.one_offs import spec_from_files
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 _READS_FILES = ("build", "no_cache", "pull", "files", "profiles", "env_files", "project_directory")
 
@@ -47,7 +48,7 @@ _READS_FILES = ("build", "no_cache", "pull", "files", "profiles", "env_files", "
 @files_options
 @source_options
 @click.pass_obj
-def run(client: Client, /, service: str, arguments: tuple[str, ...], **given: Any) -> int:
+def run(client: Client, /, service: str, arguments: tuple[str, ...], **given: FlagValue) -> int:
     try:
         if client.feature_level() < SINCE:
             raise FailedPrecondition(
@@ -63,7 +64,7 @@ def run(client: Client, /, service: str, arguments: tuple[str, ...], **given: An
         return OWN_ERROR
 
 
-def _find_spec(client: Client, service: str, given: Mapping[str, Any]) -> tuple[Json, Headers]:
+def _find_spec(client: Client, service: str, given: Mapping[str, FlagValue]) -> tuple[api.ServiceSpec, Headers]:
     """Return the spec to run, and the headers with its registry credentials."""
     services = client.get("/services", {"filters": {"label": {STACK: True}}})
     specs = {item["Spec"]["Name"]: item["Spec"] for item in services}
@@ -83,10 +84,9 @@ def _find_spec(client: Client, service: str, given: Mapping[str, Any]) -> tuple[
     raise NotFound(f"the files of {stack} have no service {service}; they have {', '.join(source.services)}")
 
 
-def _override(container: Json, arguments: Sequence[str], given: Mapping[str, Any]) -> None:
+def _override(container: api.ContainerSpec, arguments: Sequence[str], given: Mapping[str, FlagValue]) -> None:
     if given["entrypoint"] is not None:
         container |= {"Command": given["entrypoint"] or [""], "Args": []}
     variables = chain(container.get("Env") or (), *given["env_from_file"], given["env"])
     container["Env"] = list({text.partition("=")[0]: text for text in variables}.values())
-    values = {"Args": list(arguments), "User": given["user"], "Dir": given["workdir"]}
-    container |= {key: value for key, value in values.items() if value}
+    container |= omit_zero(Args=list(arguments), User=given["user"], Dir=given["workdir"])

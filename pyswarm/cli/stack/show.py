@@ -1,7 +1,6 @@
 """`stack ls`, `ps`, `services` and `config`."""
 
 from collections import Counter
-from typing import Any
 
 import click
 
@@ -9,7 +8,7 @@ from core.settings.labels import STACK
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.cli.service.listing import print_services
 from pyswarm.cli.stack.flags import files_options, read_stack, stack_argument
@@ -49,7 +48,7 @@ def services(client: Client, stack: str, filters: tuple[tuple[str, str], ...], t
 @stack_argument
 @task_flags
 @click.pass_obj
-def ps(client: Client, /, stack: str, filters: tuple[tuple[str, str], ...], **shown: Any) -> None:
+def ps(client: Client, /, stack: str, filters: tuple[tuple[str, str], ...], **shown: FlagValue) -> None:
     query = filters_of(filters)
     if "node" in query:
         query["node"] = {resolve_node(client, reference): True for reference in query["node"]}
@@ -63,6 +62,6 @@ def ps(client: Client, /, stack: str, filters: tuple[tuple[str, str], ...], **sh
 @command("config", "Output the final config file, after doing merges and interpolations.")
 @files_options
 @click.option("--skip-interpolation", is_flag=True, help="Skip interpolation and output only merged config.")
-def config(skip_interpolation: bool, **given: Any) -> None:
+def config(skip_interpolation: bool, **given: FlagValue) -> None:
     stack = read_stack(given, interpolate=not skip_interpolation)
     click.echo(compose_file(stack, escape=not skip_interpolation), nl=False)

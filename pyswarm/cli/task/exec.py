@@ -3,17 +3,18 @@
 import sys
 import time
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any
 
 import click
 
 from core.errors import PyswarmError
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import ENV, ENV_FILE
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.lookups import running_tasks_path
+from pyswarm.common import api
 
 _SHELL = ("sh", "-c", "if command -v bash >/dev/null; then exec bash; fi; exec sh")
 _UNKNOWN = 255
@@ -40,7 +41,7 @@ _PAUSE = 0.05
 @click.option("-w", "--workdir", default="", help="Working directory in the container.")
 @click.option("--privileged", is_flag=True, help="Give the command extended privileges.")
 @click.pass_obj
-def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given: Any) -> int:
+def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given: FlagValue) -> int:
     if not arguments:
         given["interactive"], given["tty"] = True, sys.stdin.isatty()
     elif given["tty"] and given["interactive"] and not sys.stdin.isatty():
@@ -59,7 +60,9 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
     }
     if attached and given["tty"] and sys.stdin.isatty():
         options["ConsoleSize"] = terminal_size()
-    exec_id = client.post(f"{path_to('/containers', container_of(client, target))}/exec", options)["Id"]
+    exec_id = client.post(
+        ApiPath[api.Identified](f"{path_to('/containers', container_of(client, target))}/exec"), options
+    )["Id"]
     if not attached:
         client.post(f"/exec/{exec_id}/start", {"Detach": True, "Tty": given["tty"]})
         return 0
@@ -68,7 +71,7 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
 
 def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool) -> int:
     """Run the command until it ends, and return its exit code."""
-    options: Json = {"Detach": False, "Tty": has_terminal}
+    options: dict[str, object] = {"Detach": False, "Tty": has_terminal}
     on_this_terminal: AbstractContextManager[None] = nullcontext()
     if has_terminal and sys.stdin.isatty():
         options["ConsoleSize"] = terminal_size()
@@ -85,17 +88,17 @@ def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool)
 def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:
     """Return the exit code, or 0 if the user has detached from the command's terminal."""
     end = time.monotonic() + _DETACH_SECONDS
-    while (description := client.get(f"/exec/{exec_id}/json"))["Running"]:
+    while (description := client.get(ApiPath[api.Exec](f"/exec/{exec_id}/json")))["Running"]:
         if has_terminal and time.monotonic() > end:
             return 0
         time.sleep(_PAUSE)
-    return _UNKNOWN if description["ExitCode"] is None else int(description["ExitCode"])
+    return _UNKNOWN if description["ExitCode"] is None else description["ExitCode"]
 
 
 def container_of(client: Client, target: str) -> str:
     """Return the id of the first running task if `target` is a service, else `target`. Raises ApiError."""
-    if service := unless_not_found(client.get, path_to("/services", target)):
-        return str(client.get(path_to("/pyswarm/port-forward", service["Spec"]["Name"]))[0]["ID"])
-    if unless_not_found(client.get, f"{path_to('/containers', target)}/json") is None:
-        client.get(path_to("/pyswarm/port-forward", target))  # this fails too, and suggests a similar name
+    if service := unless_not_found(lambda: client.get(path_to("/services", target))):
+        return str(client.get(running_tasks_path(service["Spec"]["Name"]))[0]["ID"])
+    if unless_not_found(lambda: client.get(f"{path_to('/containers', target)}/json")) is None:
+        client.get(running_tasks_path(target))  # this fails too, and suggests a similar name
     return target

@@ -14,7 +14,8 @@ from core.errors import PyswarmError, Unavailable
 from core.settings.one_offs import INPUT_WINDOW
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.task.terminal import CHUNK, on_terminal, receive, terminal_size, write_output
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
+from pyswarm.common import api
 
 OWN_ERROR = 125
 """The exit code if the command has not run, or its result is unknown."""
@@ -22,7 +23,9 @@ _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT, signal.SIGUSR1, signa
 _STDIN = 0
 
 
-def run_one_off(client: Client, spec: Json, headers: Mapping[str, str], has_command: bool, has_terminal: bool) -> int:
+def run_one_off(
+    client: Client, spec: api.ServiceSpec, headers: Mapping[str, str], has_command: bool, has_terminal: bool
+) -> int:
     """Run the container of the service spec once, and return its exit code. Raises PyswarmError."""
     body = {"Spec": spec, "HasCommand": has_command, "ConsoleSize": terminal_size() if has_terminal else None}
     writer, reader = client.upgrade("/pyswarm/runs", body, headers)
@@ -32,7 +35,8 @@ def run_one_off(client: Client, spec: Json, headers: Mapping[str, str], has_comm
             if stream != SYSTEM:
                 write_output(stream, data)
                 continue
-            match json.loads(data):
+            message: api.RunMessage = json.loads(data)
+            match message:
                 case {"Waiting": reason}:
                     print_text(f"waiting: {reason}", err=True)
                 case {"TaskID": task_id}:

@@ -17,7 +17,8 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed
-from pyswarm.client.connection import Client, Duplex, path_to
+from pyswarm.client.connection import Client, Duplex
+from pyswarm.client.lookups import running_tasks_path
 
 _CHUNK = 65536
 _BACKLOG = 128
@@ -58,7 +59,7 @@ def _parse_port(text: str) -> int | None:
 @click.option("--address", default="127.0.0.1", show_default=True, help="Accept connections at this local address.")
 @click.pass_obj
 def port_forward(client: Client, target: str, ports: tuple[Ports, ...], address: str) -> None:
-    path = path_to("/pyswarm/port-forward", target)
+    path = running_tasks_path(target)
     first = client.get(path)[0]
     listening = _listen(address, ports)
     with selectors.DefaultSelector() as selector:

@@ -6,11 +6,12 @@ import click
 
 from pyswarm.cli.output.printing import print_warnings
 from pyswarm.cli.parsing.completion import complete_names
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.volumes import VOLUMES
+from pyswarm.common import api
 
-TARGETS = "/pyswarm/backup-targets"
+TARGETS = ApiPath[list[api.BackupTarget]]("/pyswarm/backup-targets")
 
 complete_volumes = complete_names(VOLUMES, lambda volume: [volume["Name"]])
 complete_targets = complete_names(TARGETS, lambda target: [target["Spec"]["Name"]])
@@ -26,19 +27,19 @@ node_is_off_option = click.option(
 )
 
 
-def read_volume(client: Client, name: str) -> Json:
+def read_volume(client: Client, name: str) -> api.Volume:
     return client.get(path_to(VOLUMES, name))
 
 
-def find_volume(client: Client, name: str) -> Json | None:
+def find_volume(client: Client, name: str) -> api.Volume | None:
     """Return the volume, or None if the cluster has no volume of this name."""
     return unless_not_found(read_volume, client, name)
 
 
-def send(client: Client, name: str, action: str, **fields: Json) -> Json:
+def send(client: Client, name: str, action: str, **fields: object) -> api.Volume:
     """Request an action such as `move`, and return the volume."""
-    return client.post(f"{path_to(VOLUMES, name)}/{action}", fields)
+    return client.post(ApiPath[api.Volume](f"{path_to(VOLUMES, name)}/{action}"), fields)
 
 
-def print_problems(volumes: Iterable[Json]) -> None:
+def print_problems(volumes: Iterable[api.Volume]) -> None:
     print_warnings(problem for volume in volumes for problem in volume.get("Problems") or ())

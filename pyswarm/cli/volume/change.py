@@ -1,23 +1,18 @@
 """`volume update`, `adopt`, `forget` and `create`."""
 
-from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
 
 import click
 
 from core.settings.volumes import FAMILY, PREFIX
 from pyswarm.cli.output.printing import print_text, print_warnings
-from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.commands import F, command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import Choice, Parsed
 from pyswarm.cli.volume.calls import find_volume, node_is_off_option, send, volume_argument
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
-
-F = TypeVar("F", bound=Callable[..., Any])
-
 
 _SETTINGS = {row.label.removeprefix(PREFIX): row for row in FAMILY.settings.values() if row.form}
 

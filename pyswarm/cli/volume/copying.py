@@ -19,10 +19,11 @@ from pyswarm.cli.volume.calls import (
 )
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.formatting import local_time
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
+from pyswarm.common import api
 
 _BACKUP_RESULTS = {
     BackupState.UNREADABLE: "has a new snapshot, but it does not count as a backup",
@@ -46,7 +47,7 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
     if cancel and node:
         raise click.UsageError("--cancel cannot be used with --to")
     if cancel:
-        has_home = (find_volume(client, name) or {}).get("NodeID")
+        has_home = (volume := find_volume(client, name)) and volume.get("NodeID")
         send(client, name, "cancel")
         print_text(f"Cancelled. The data of {name} is unchanged." if has_home else "Cancelled. Nothing was restored.")
         return
@@ -70,7 +71,7 @@ def backup(client: Client, name: str, detach: bool) -> None:
         return
     wait_for_volume(client, name, partial(backup_report, started))
     volume = read_volume(client, name)
-    result = _BACKUP_RESULTS.get(volume["Backup"].get("Check", {}).get("State"), "is backed up")
+    result = _BACKUP_RESULTS.get(volume["Backup"].get("Check", {}).get("State", ""), "is backed up")
     print_text(f"{name} {result}. `pyswarm volume backups {name}` lists the snapshots.")
     print_problems([volume])
 
@@ -118,7 +119,7 @@ def restore(
     except click.ClickException:
         _dismiss_failure(client, started)
         raise
-    data_at = (read_volume(client, started["Name"]).get("Transfer") or {}).get("DataAt")
+    data_at = read_volume(client, started["Name"]).get("Transfer", {}).get("DataAt")
     print_text(
         f"Restored {restored} on {destination}" + (f", with the data of {local_time(data_at)}." if data_at else ".")
     )
@@ -128,12 +129,12 @@ def restore(
         print_text(set_aside(before))
 
 
-def _dismiss_failure(client: Client, started: Json) -> None:
+def _dismiss_failure(client: Client, started: api.Volume) -> None:
     """End the warning about a failure that this command prints, and delete a volume that only the restore created.
 
     A new volume stays if a service mounts it, because that service would start without data.
     """
     volume = find_volume(client, started["Name"])
-    transfer = volume.get("Transfer", {}) if volume and (volume["NodeID"] or not volume["Services"]) else {}
-    if (transfer.get("ID"), transfer.get("Step")) == (started["Transfer"]["ID"], "failed"):
+    transfer = volume.get("Transfer") if volume and (volume["NodeID"] or not volume["Services"]) else None
+    if transfer and (transfer["ID"], transfer["Step"]) == (started["Transfer"]["ID"], "failed"):
         send(client, started["Name"], "cancel")

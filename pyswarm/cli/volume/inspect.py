@@ -11,10 +11,11 @@ from pyswarm.cli.output.printing import aligned, inspect_each, label_lines
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.cli.volume.calls import read_volume, volumes_argument
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago, local_time
 from pyswarm.client.texts.volumes import readability_of, status_of
 from pyswarm.client.texts.workloads import zoned_time
+from pyswarm.common import api
 
 
 @command("inspect", "Display detailed information on one or more volumes.")
@@ -26,7 +27,7 @@ def inspect(client: Client, names: tuple[str, ...], pretty: bool, template: str)
     inspect_each(names, partial(read_volume, client), template, partial(pretty_volume, now=time.time()), pretty)
 
 
-def pretty_volume(volume: Json, now: float) -> Iterator[str]:
+def pretty_volume(volume: api.Volume, now: float) -> Iterator[str]:
     """Yield the lines of --pretty."""
     yield f"Name:\t\t{volume['Name']}"
     yield f"Node:\t\t{volume['Hostname'] or '-'}"
@@ -50,7 +51,7 @@ def pretty_volume(volume: Json, now: float) -> Iterator[str]:
         yield from (f" - {problem}" for problem in problems)
 
 
-def _transfer(transfer: Json) -> Iterator[str]:
+def _transfer(transfer: api.Transfer) -> Iterator[str]:
     yield f"Latest {transfer['Kind']}:"
     yield f" To:\t\t{transfer['Hostname'] or '-'}"
     yield f" Started at:\t{local_time(transfer['StartedAt'])}"
@@ -61,7 +62,7 @@ def _transfer(transfer: Json) -> Iterator[str]:
         yield f" Error:\t\t{transfer['Error']}"
 
 
-def _runs(runs: Json, now: float) -> Iterator[str]:
+def _runs(runs: api.Backup | api.Standby, now: float) -> Iterator[str]:
     if "Schedule" in runs:
         yield f" Schedule:\t{runs['Schedule']} ({runs['Timezone']})"
         yield f" Next run:\t{zoned_time(runs['NextAt'], runs['Timezone'])}"
@@ -77,7 +78,7 @@ def _runs(runs: Json, now: float) -> Iterator[str]:
         yield f" Last error:\t{runs['Error']}"
 
 
-def _copy(copy: Json) -> tuple[str, ...]:
-    times = (local_time(copy[key]) if copy.get(key) else "-" for key in ("At", "ExpiresAt"))
+def _copy(copy: api.VolumeCopy) -> tuple[str, ...]:
+    times = (local_time(at) if at else "-" for at in (copy.get("At"), copy.get("ExpiresAt")))
     size = format_size(copy["Size"]) if copy["Size"] else "-"
     return f" {copy['Hostname']}", copy["ID"] or "-", copy["Kind"], size, *times

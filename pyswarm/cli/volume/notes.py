@@ -4,37 +4,41 @@ A daemon of an earlier version lacks these API calls. The functions then find no
 """
 
 from collections.abc import Iterable
+from typing import Literal
 
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.volume.calls import find_volume, print_problems
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.volumes import volumes_on
+from pyswarm.common import api
 
 
-def problems_of(client: Client, service: Json) -> list[str]:
+def problems_of(client: Client, service: api.Service) -> list[str]:
     """Return what is wrong with the volumes of a service."""
     if not named_volumes(service["Spec"]):
         return []
     return _texts(client, f"/pyswarm/services/{service['ID']}/volumes", "Problems")
 
 
-def print_problems_of(client: Client, services: Iterable[Json]) -> None:
+def print_problems_of(client: Client, services: Iterable[api.Service]) -> None:
     print_warnings(dict.fromkeys(problem for service in services for problem in problems_of(client, service)))
 
 
-def print_plan(client: Client, specs: Iterable[Json], err: bool = False) -> None:
+def print_plan(client: Client, specs: Iterable[api.ServiceSpec], err: bool = False) -> None:
     """Print where the volumes of services with these specs are or would be, and the warnings."""
-    responses = [
-        unless_not_found(client.post, "/pyswarm/services/volumes", spec) or {} for spec in specs if named_volumes(spec)
-    ]
+
+    def plan(spec: api.ServiceSpec) -> api.VolumeNotes:
+        return client.post(ApiPath[api.VolumeNotes]("/pyswarm/services/volumes"), spec)
+
+    responses = [unless_not_found(plan, spec) or {} for spec in specs if named_volumes(spec)]
     if lines := dict.fromkeys(line for response in responses for line in response.get("Plan") or ()):
         print_text("\n  ".join(["\nVolumes:", *lines]), err)
     print_warnings(warning for response in responses for warning in response.get("Warnings") or ())
 
 
-def print_drain(client: Client, node_id: str, before: Iterable[Json]) -> None:
+def print_drain(client: Client, node_id: str, before: Iterable[api.Volume]) -> None:
     """Print what the drain of a node means for its volumes. `before` are the node's volumes before the drain."""
     for text in _texts(client, path_to("/pyswarm/nodes", node_id) + "/volumes", "Drain"):
         print_text(text, err=True)
@@ -43,10 +47,10 @@ def print_drain(client: Client, node_id: str, before: Iterable[Json]) -> None:
     print_lost(client, (volume for volume in before if volume["Name"] not in staying))
 
 
-def print_lost(client: Client, volumes: Iterable[Json]) -> None:
+def print_lost(client: Client, volumes: Iterable[api.Volume]) -> None:
     """Print the remedies for volumes that have lost their node."""
     print_problems(filter(None, (find_volume(client, volume["Name"]) for volume in volumes)))
 
 
-def _texts(client: Client, path: str, field: str) -> list[str]:
-    return list((unless_not_found(client.get, path) or {}).get(field) or ())
+def _texts(client: Client, path: str, field: Literal["Problems", "Drain"]) -> list[str]:
+    return list((unless_not_found(lambda: client.get(ApiPath[api.VolumeNotes](path))) or {}).get(field) or ())

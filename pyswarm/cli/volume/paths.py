@@ -9,9 +9,10 @@ from pyswarm.cli.output.printing import Listing, print_listing, print_text, prin
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.completion import complete_names, complete_nodes
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.paths import PATHS, stored_paths
+from pyswarm.common import api
 
 _LISTING = Listing(
     {"Path": "PATH", "Home": "HOME", "Nodes": "NODES", "Services": "SERVICES"}, raw={}, quiet="{{.Path}}"
@@ -65,7 +66,7 @@ def forget(client: Client, name: str) -> None:
     print_text(name)
 
 
-def _read(client: Client, with_nodes: bool = False) -> list[Json]:
+def _read(client: Client, with_nodes: bool = False) -> list[api.HostPath]:
     found = stored_paths(client, with_nodes)
     if found is None:
         raise click.ClickException("the daemon does not keep track of paths: update pyswarm on the managers")
@@ -76,6 +77,6 @@ def _absolute(client: Client, name: str) -> str:
     return name if client.is_remote else os.path.abspath(name)
 
 
-def _row(item: Json) -> Row:
-    nodes, services = (shortened(", ".join(item[key]), _LONGEST_LIST) or "-" for key in ("Nodes", "Services"))
+def _row(item: api.HostPath) -> Row:
+    nodes, services = (shortened(", ".join(names), _LONGEST_LIST) or "-" for names in (item["Nodes"], item["Services"]))
     return Row(Path=item["Path"], Home=item["Hostname"] or "-", Nodes=nodes, Services=services)

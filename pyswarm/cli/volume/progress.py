@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from core.units import format_size
-from pyswarm.client.connection import Json
 from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
 from pyswarm.client.texts.volumes import is_active
+from pyswarm.common import api
 
 _STEPS = {
     "copying": "copying to {}",
@@ -21,7 +21,7 @@ _STEPS = {
 _STILL_DRAINED = "The node stays drained, and the cluster repeats failed moves. Do not switch the node off yet."
 
 
-def transfer_report(started: Json, volume: Json | None) -> Report:
+def transfer_report(started: api.Volume, volume: api.Volume | None) -> Report:
     """Report on a move or restore. `started` is the volume as the API returned it at the start."""
     name, kind = started["Name"], started["Transfer"]["Kind"]
     if volume is None:
@@ -36,13 +36,13 @@ def transfer_report(started: Json, volume: Json | None) -> Report:
     return Report(_transfer_lines(volume), transfer["Step"] == "done", _failure(volume))
 
 
-def _transfer_lines(volume: Json) -> list[Line]:
+def _transfer_lines(volume: api.Volume) -> list[Line]:
     name, transfer = volume["Name"], volume["Transfer"]
     lines = [Line(name, _STEPS[transfer["Step"]].format(transfer["Hostname"]))]
     return lines + _bar(transfer) if transfer["Step"] == "copying" else lines
 
 
-def _bar(job: Json) -> list[Line]:
+def _bar(job: api.Transfer | api.Backup) -> list[Line]:
     """Return a line with the bytes that the job has copied; no line if the total is not known yet."""
     total = job.get("Total", 0)
     if not total:
@@ -52,7 +52,7 @@ def _bar(job: Json) -> list[Line]:
     return [Line("copied", text, copied, total, logged=f"{copied * 10 // total * 10}%")]
 
 
-def _failure(volume: Json) -> str:
+def _failure(volume: api.Volume) -> str:
     transfer = volume["Transfer"]
     if transfer["Step"] != "failed":
         return ""
@@ -60,7 +60,7 @@ def _failure(volume: Json) -> str:
     return f"the {transfer['Kind']} of {volume['Name']} failed: {transfer['Error']}{unchanged}"
 
 
-def backup_report(started: Json, volume: Json | None) -> Report:
+def backup_report(started: api.Volume, volume: api.Volume | None) -> Report:
     """Report on a backup. `started` is the volume as the API returned it at the start."""
     name, first = started["Name"], started["Backup"]
     backup = volume.get("Backup") if volume else None
@@ -72,13 +72,13 @@ def backup_report(started: Json, volume: Json | None) -> Report:
     if backup.get("Error"):
         error = f"the backup of {name} failed: {backup['Error']}\nEarlier backups are unchanged."
         return Report([Line(name, "failed")], error=error)
-    check = backup.get("Check") or {}
-    if check.get("Running") and check.get("FinishedAt") == first.get("Check", {}).get("FinishedAt"):
+    check = backup.get("Check")
+    if check and check.get("Running") and check.get("FinishedAt") == first.get("Check", {}).get("FinishedAt"):
         return Report([Line(name, "checking that another node can read the backup")])
     return Report([Line(name, "complete")], done=True)
 
 
-def removal_report(name: str, volume: Json | None) -> Report:
+def removal_report(name: str, volume: api.Volume | None) -> Report:
     """Report on the removal of a volume, or of one of its copies."""
     if volume is not None and volume["Removing"]:
         return Report([Line(name, "deleting the data")])
@@ -91,12 +91,12 @@ def removal_report(name: str, volume: Json | None) -> Report:
 class DrainProgress:
     """Progress of the moves that a drain starts. `before` are the node's volumes before the drain."""
 
-    before: Sequence[Json]
+    before: Sequence[api.Volume]
     refusals: Mapping[str, str] = field(default_factory=dict)
     """Why the daemon has refused to move a volume. The drain may have started that move itself."""
     _idle_polls: int = field(default=0, init=False)
 
-    def report(self, volumes: Mapping[str, Json]) -> Report:
+    def report(self, volumes: Mapping[str, api.Volume]) -> Report:
         """Report an error only when no move is in progress any more. `volumes` maps names to volumes."""
         lines: list[Line] = []
         errors, waiting, is_moving = [], [], False
@@ -123,6 +123,6 @@ class DrainProgress:
         errors += map(self._not_moved, waiting)
         return Report(lines, error="\n".join([*errors, _STILL_DRAINED])) if errors else Report(lines, done=True)
 
-    def _not_moved(self, volume: Json) -> str:
+    def _not_moved(self, volume: api.Volume) -> str:
         reason = self.refusals.get(volume["Name"]) or " ".join(volume["Problems"])
         return ": ".join(filter(None, [f"{volume['Name']} was not moved", reason]))

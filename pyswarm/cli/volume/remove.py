@@ -11,10 +11,11 @@ from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import find_volume, volumes_argument
 from pyswarm.cli.volume.progress import removal_report
 from pyswarm.cli.volume.waiting import wait_for_volume
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.volumes import VOLUMES
+from pyswarm.common import api
 
 
 @command(
@@ -43,7 +44,7 @@ def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy:
     fail_if(for_each(names, delete))
 
 
-def _kept(client: Client, volume: Json) -> Iterator[str]:
+def _kept(client: Client, volume: api.Volume) -> Iterator[str]:
     """Yield a sentence for each place that still has data of the removed volume."""
     ready = {node["ID"] for node in client.get("/nodes") if node["Status"]["State"] == "ready"}
     hosts = {item["Hostname"] for item in (volume, *volume["Copies"]) if item["NodeID"] not in {"", *ready}}

@@ -10,10 +10,11 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, quiet_option
 from pyswarm.cli.volume.calls import print_problems, read_volume, volume_argument
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago, local_time, natural_sort_key, seconds_of
 from pyswarm.client.texts.volumes import age_of_copy, status_of
 from pyswarm.client.volumes import VOLUMES
+from pyswarm.common import api
 
 _FIELDS = ("Name", "Node", "Size", "Services", "Placement", "Backup", "Standby", "Status")
 _VOLUMES = Listing(
@@ -42,7 +43,7 @@ def list_volumes(
         print_problems(found)
 
 
-def _row(volume: Json, now: float) -> Row:
+def _row(volume: api.Volume, now: float) -> Row:
     row = Row(
         Name=volume["Name"],
         Node=volume["Hostname"] or "-",

@@ -9,9 +9,10 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import LABEL, SECRET_NAME, filters_of, inspect_format_option, listing_flags, mapping
 from pyswarm.cli.volume.calls import TARGETS, complete_targets
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import ago, natural_sort_key
+from pyswarm.common import api
 
 _LISTING = Listing(
     {"ID": "ID", "Name": "NAME", "URL": "URL", "Secret": "SECRET", "CreatedAt": "CREATED"},
@@ -41,7 +42,7 @@ _targets_argument = click.argument(
 @click.pass_obj
 def create(client: Client, name: str, url: str, secret: str, label: tuple[str, ...]) -> None:
     spec = {"Name": name, "Labels": mapping(label), "URL": url, "Secret": secret}
-    click.echo(client.post(f"{TARGETS}/create", spec)["ID"])
+    click.echo(client.post(ApiPath[api.Created](f"{TARGETS}/create"), spec)["ID"])
     print_text(
         f"Keep the password of the secret {secret} outside the cluster too. Without it, no backup can be read.",
         err=True,
@@ -57,7 +58,7 @@ def list_targets(client: Client, filters: tuple[tuple[str, str], ...], template:
     print_listing(_LISTING, rows, template, quiet)
 
 
-def _row(target: Json, now: float) -> Row:
+def _row(target: api.BackupTarget, now: float) -> Row:
     spec = target["Spec"]
     created = ago(target["CreatedAt"], now)
     row = Row(ID=target["ID"], Name=spec["Name"], URL=spec["URL"], Secret=spec["Secret"], CreatedAt=created)
@@ -70,7 +71,7 @@ def _row(target: Json, now: float) -> Row:
 @inspect_format_option
 @click.pass_obj
 def inspect(client: Client, references: tuple[str, ...], template: str) -> None:
-    found: list[Json] = []
+    found: list[api.BackupTarget] = []
     errors = for_each(references, lambda reference: found.append(client.get(path_to(TARGETS, reference))))
     print_inspected(found, template)
     fail_if(errors)

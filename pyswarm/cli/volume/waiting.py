@@ -9,35 +9,36 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.volume.calls import find_volume, send
 from pyswarm.cli.volume.progress import DrainProgress
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.errors import ApiError
 from pyswarm.client.progress.report import Report
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.volumes import VOLUMES
+from pyswarm.common import api
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
 
 
-def wait_for_volume(client: Client, name: str, report_on: Callable[[Json | None], Report]) -> None:
+def wait_for_volume(client: Client, name: str, report_on: Callable[[api.Volume | None], Report]) -> None:
     """Wait for an operation on one volume. `report_on` gets None if the volume does not exist."""
     _wait(lambda: report_on(find_volume(client, name)))
 
 
-def wait_for_drain(client: Client, volumes: Sequence[Json]) -> None:
+def wait_for_drain(client: Client, volumes: Sequence[api.Volume]) -> None:
     """Wait until the volumes of a drained node have moved. `volumes` were read before the drain."""
     progress = DrainProgress(volumes, _repeat_failed_moves(client, volumes))
     _wait(lambda: progress.report({volume["Name"]: volume for volume in client.get(VOLUMES)}))
     print_text(f"The old copies on {volumes[0]['Hostname']} are deleted after 24 hours.")
 
 
-def _repeat_failed_moves(client: Client, volumes: Sequence[Json]) -> dict[str, str]:
+def _repeat_failed_moves(client: Client, volumes: Sequence[api.Volume]) -> dict[str, str]:
     """Request the moves that have failed before, because the drain's own next attempt may be minutes away.
 
     Return the daemon's refusals by the volumes' names.
     """
     refusals = {}
     for volume in volumes:
-        if (volume.get("Transfer") or {}).get("Step") == "failed":
+        if volume.get("Transfer", {}).get("Step") == "failed":
             try:
                 send(client, volume["Name"], "move")
             except ApiError as error:

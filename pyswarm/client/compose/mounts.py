@@ -1,7 +1,5 @@
 """Converts the volumes of a service to the mounts of an API call."""
 
-from typing import Any
-
 from core.errors import InvalidArgument
 from core.settings.volumes import check_labels, own_labels
 from core.units import parse_size
@@ -10,24 +8,25 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name, undefined
 from pyswarm.client.compose.run_options import is_plain_tmpfs
 from pyswarm.client.compose.section import Section
+from pyswarm.common import api
 
-Json = dict[str, Any]
 
-
-def mounts(service: Section, stack: Stack, name: str) -> list[Json]:
+def mounts(service: Section, stack: Stack, name: str) -> list[api.Mount]:
     """Return the mounts of a service in the stack called `name`. A tmpfs with other options is one of `run_options`."""
     found = [_mount(volume, stack, name) for volume in service.sections("volumes")]
     return found + [_tmpfs(text) for text in service.texts("tmpfs") if is_plain_tmpfs(text)]
 
 
-def _mount(volume: Section, stack: Stack, name: str) -> Json:
+def _mount(volume: Section, stack: Stack, name: str) -> api.Mount:
     kind = volume.text("type") or "volume"
     source = volume.text("source")
     if kind in ("bind", "image", "npipe") and not source:
         volume.fail("", f"the source of a {kind} mount is missing")
-    mount: Json = {"Type": kind, "Source": source, "Target": volume.text("target")}
-    mount |= {"ReadOnly": True} if volume.flag("read_only") else {}
-    mount |= {"Consistency": volume.text("consistency")} if "consistency" in volume else {}
+    mount: api.Mount = {"Type": kind, "Source": source, "Target": volume.text("target")}
+    if volume.flag("read_only"):
+        mount["ReadOnly"] = True
+    if "consistency" in volume:
+        mount["Consistency"] = volume.text("consistency")
     options = volume.section(kind)
     if kind == "bind" and "bind" in volume:
         mount["BindOptions"] = {"Propagation": options.text("propagation")}
@@ -50,13 +49,13 @@ def _mount(volume: Section, stack: Stack, name: str) -> Json:
     return mount
 
 
-def _volume(volume: Section, options: Section, stack: Stack, name: str) -> Json:
+def _volume(volume: Section, options: Section, stack: Stack, name: str) -> api.Mount:
     """Return the name and the options of a named volume. A node creates the volume for the first task that uses it."""
     key = volume.text("source")
     if key not in stack.volumes:
         volume.fail("source", undefined(key, "volumes", stack.volumes))
     definition = Section(stack.volumes[key], f"volumes.{key}")
-    chosen: Json = {"NoCopy": True} if options.flag("nocopy") else {}
+    chosen: api.VolumeOptions = {"NoCopy": True} if options.flag("nocopy") else {}
     if options.text("subpath"):
         chosen["Subpath"] = options.text("subpath")
     if not is_external(definition):
@@ -86,10 +85,10 @@ def _labels(definition: Section) -> dict[str, str]:
     return labels
 
 
-def _tmpfs(text: str) -> Json:
+def _tmpfs(text: str) -> api.Mount:
     """Convert a path like `/tmp` or `/tmp:size=64m,mode=1777`."""
     path, _, options = text.partition(":")
-    mount: Json = {"Type": "tmpfs", "Source": "", "Target": path}
+    mount: api.Mount = {"Type": "tmpfs", "Source": "", "Target": path}
     given = dict(option.partition("=")[::2] for option in options.split(",") if option)
     if given.keys() & {"size", "mode"}:
         size, mode = given.get("size", "0"), given.get("mode", "0")

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator
-from typing import Any
 
 from core.model.network import ENCRYPTED, MTU
 from core.settings.sidecars import NETWORK
@@ -11,8 +10,8 @@ from pyswarm.client.compose.fixed_addresses import fixed_address, subnets_in_use
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name, scoped, service_name, undefined
 from pyswarm.client.compose.section import Section
-
-Json = dict[str, Any]
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 DEFAULT_NETWORK = "default"
 """The network of services without the key `networks`."""
@@ -25,7 +24,7 @@ _BRIDGE_OPTIONS = re.compile(r"com\.docker\.network\.(bridge\.|enable_ipv6)")
 _NODE_NETWORKS = (HOST_MODE, _BRIDGE)
 
 
-def network_bodies(stack: Stack, name: str) -> tuple[list[Json], list[str]]:
+def network_bodies(stack: Stack, name: str) -> tuple[list[api.NetworkSpec], list[str]]:
     """Return the bodies for the networks that services use, and the names of networks that must exist already."""
     bodies, external = [], []
     attached = [service for key, service in _services(stack) if not shares_network(stack, key)]
@@ -37,12 +36,12 @@ def network_bodies(stack: Stack, name: str) -> tuple[list[Json], list[str]]:
             bodies.append(network_body(stack, name, key))
     for key, service in _services(stack):
         if service.text("network_mode") == NO_NETWORK:
-            isolated = {"Name": _isolated(name, key), "Driver": _OVERLAY, "Internal": True}
+            isolated: api.NetworkSpec = {"Name": _isolated(name, key), "Driver": _OVERLAY, "Internal": True}
             bodies.append({**isolated, "Labels": labelled(name, {})})
     return bodies, external
 
 
-def network_body(stack: Stack, name: str, key: str) -> Json:
+def network_body(stack: Stack, name: str, key: str) -> api.NetworkSpec:
     """Return the body for the network `key` of the stack `name`. A bridge network becomes an overlay network."""
     definition = definition_of(stack, key)
     driver, attachable = definition.text("driver") or _OVERLAY, definition.flag("attachable")
@@ -55,7 +54,7 @@ def network_body(stack: Stack, name: str, key: str) -> Json:
         for option, value in definition.mapping("driver_opts").items()
         if option not in bridge_options(definition)
     }
-    body: Json = {
+    body: api.NetworkSpec = {
         "Name": object_name(name, key, definition),
         "Driver": _OVERLAY,
         "Labels": labelled(name, definition.mapping("labels")),
@@ -78,14 +77,14 @@ def bridge_options(definition: Section) -> list[str]:
     return [option for option in options if driver == _BRIDGE or (not driver and _BRIDGE_OPTIONS.match(option))]
 
 
-def _subnet(config: Section, stack: Stack, name: str, network: str) -> Json:
+def _subnet(config: Section, stack: Stack, name: str, network: str) -> api.Subnet:
     """Return an item of `ipam.config`. It reserves fixed addresses, which other services could otherwise get first."""
     reserved = config.mapping("aux_addresses")
     if ":" not in config.text("subnet"):
         for key, service in _services(stack):
             if address := fixed_address(service, network, definition_of(stack, network)):
                 reserved = {**reserved, service_name(name, key): address}
-    return _filled(
+    return omit_zero(
         Subnet=config.text("subnet"),
         IPRange=config.text("ip_range"),
         Gateway=config.text("gateway"),
@@ -117,7 +116,7 @@ def is_on_host_network(service: Section, stack: Stack) -> bool:
     return HOST_MODE in external or service.text("network_mode") == HOST_MODE
 
 
-def attachments(service: Section, stack: Stack, name: str, key: str) -> list[Json]:
+def attachments(service: Section, stack: Stack, name: str, key: str) -> list[api.NetworkReference]:
     """Return the network attachments of the service `key` of the stack `name`."""
     if shares_network(stack, key):
         return []
@@ -127,7 +126,7 @@ def attachments(service: Section, stack: Stack, name: str, key: str) -> list[Jso
         if service.table.get("ports"):
             service.fail("ports", f"a service with `network_mode: {NO_NETWORK}` has no ports: remove one of the keys")
         return [{"Target": _isolated(name, key)}]
-    found = []
+    found: list[api.NetworkReference] = []
     for network in networks_of(service):
         if network not in stack.networks and network != DEFAULT_NETWORK:
             service.fail("networks", undefined(network, "networks", stack.networks))
@@ -141,9 +140,9 @@ def attachments(service: Section, stack: Stack, name: str, key: str) -> list[Jso
             aliases += [alias for alias in _further_names(stack, key, network) if alias not in aliases]
         address = fixed_address(service, network, definition)
         found.append(
-            _filled(Target=target, Aliases=aliases, DriverOpts=own.mapping("driver_opts"), IPv4Address=address)
+            omit_zero(Target=target, Aliases=aliases, DriverOpts=own.mapping("driver_opts"), IPv4Address=address)
         )
-    return sorted(found, key=lambda item: str(item["Target"]))
+    return sorted(found, key=lambda item: item["Target"])
 
 
 def links_of(service: Section) -> Iterator[tuple[str, str]]:
@@ -181,7 +180,3 @@ def _isolated(name: str, key: str) -> str:
 
 def _services(stack: Stack) -> Iterator[tuple[str, Section]]:
     return ((key, Section(table, f"services.{key}")) for key, table in stack.services.items())
-
-
-def _filled(**values: Any) -> Json:
-    return {key: value for key, value in values.items() if value}

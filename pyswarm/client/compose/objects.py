@@ -2,18 +2,16 @@
 
 import base64
 from pathlib import Path
-from typing import Any
 
 from core.limits import MAX_DATA
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name
 from pyswarm.client.compose.routes import secrets_of_routes
 from pyswarm.client.compose.section import Section
+from pyswarm.common import api
 
-Json = dict[str, Any]
 
-
-def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:
+def file_bodies(stack: Stack, name: str, kind: str) -> list[api.SecretSpec]:
     """Return the bodies for the stack's own secrets or configs (`kind`), with their data.
 
     Secrets that only builds use stay out of the cluster. The data comes from a file, from the compose file
@@ -30,7 +28,7 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:
         data, limit = _data(definition, stack), MAX_DATA[kind.removesuffix("s")]
         if not 0 < len(data) < limit:
             definition.fail("", f"the data has {len(data)} bytes: it needs at least 1, and less than {limit}")
-        body: Json = {
+        body: api.SecretSpec = {
             "Name": object_name(name, key, definition),
             "Labels": labelled(name, definition.mapping("labels")),
             "Data": base64.b64encode(data).decode(),

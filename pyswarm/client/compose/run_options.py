@@ -12,8 +12,8 @@ from core.settings.run_options import ALWAYS, OPTIONS, Kind, Option, is_cdi_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.section import Section
 from pyswarm.client.inputs.security_options import parse_security_option
-
-Json = dict[str, Any]
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 NO_NEW_PRIVILEGES = frozenset({"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"})
 """The values in `security_opt` that become Docker's field `Privileges`."""
@@ -25,7 +25,7 @@ _UNLIMITED = -1
 
 
 class Converted(NamedTuple):
-    options: Json
+    options: api.RunOptions
     warnings: list[str]
 
 
@@ -79,20 +79,21 @@ def _key_in_file(service: Section, option: Option) -> str:
     return "deploy" if option.name == "gpus" else "blkio_config"
 
 
-def _hooks(service: Section, key: str) -> list[Json]:
-    found = []
+def _hooks(service: Section, key: str) -> list[api.Hook]:
+    found: list[api.Hook] = []
     for hook in service.sections(key):
         if not hook.texts("command"):
             hook.fail("command", "a hook needs a command")
         variables = hook.table.get("environment") or {}
-        fields = {
-            "Command": hook.texts("command"),
-            "User": hook.text("user"),
-            "Dir": hook.text("working_dir"),
-            "Env": sorted(f"{name}={value}" for name, value in variables.items() if value is not None),
-            "Privileged": hook.flag("privileged"),
-        }
-        found.append({name: value for name, value in fields.items() if value})
+        found.append(
+            omit_zero(
+                Command=hook.texts("command"),
+                User=hook.text("user"),
+                Dir=hook.text("working_dir"),
+                Env=sorted(f"{name}={value}" for name, value in variables.items() if value is not None),
+                Privileged=hook.flag("privileged"),
+            )
+        )
     return found
 
 

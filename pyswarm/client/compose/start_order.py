@@ -2,13 +2,11 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
-from typing import Any
 
 from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.names import service_name, undefined
 from pyswarm.client.compose.section import Section
-
-Json = dict[str, Any]
+from pyswarm.common import api
 
 _KEY = "depends_on"
 _STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
@@ -84,7 +82,7 @@ def awaited_by(name: str, services: Mapping[str, Table]) -> set[str]:
     return found
 
 
-def dependencies(service: Section, services: Collection[str], stack: str) -> list[Json]:
+def dependencies(service: Section, services: Collection[str], stack: str) -> list[api.Dependency]:
     """Return the service's value for the API's field `DependsOn`. Omit dependencies that are not in `services`."""
     section = service.section(_KEY)
     return [

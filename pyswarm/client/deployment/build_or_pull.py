@@ -9,7 +9,7 @@ from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import IMAGE, service_name
 from pyswarm.client.compose.section import Section
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
@@ -19,6 +19,7 @@ from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.inputs import dockerfile_of
 from pyswarm.client.images.upload import IMAGES
 from pyswarm.client.registry_auth import auth_headers
+from pyswarm.common import api
 
 
 class Lookup(Enum):
@@ -72,7 +73,12 @@ def named_image(stack: Stack, key: str) -> str:
 
 
 def built_services(
-    client: Client, stack: Stack, name: str, existing: Mapping[str, Json], options: DeployOptions, reporter: Reporter
+    client: Client,
+    stack: Stack,
+    name: str,
+    existing: Mapping[str, api.Service],
+    options: DeployOptions,
+    reporter: Reporter,
 ) -> Sources:
     """Decide which services get a build. One without `build` gets the build of the first with the same `image`."""
     hints = []
@@ -108,10 +114,12 @@ def built_services(
 
 def _is_stored(client: Client, built: str) -> bool:
     """Return whether the cluster has an image with this name, as it does after `stack rm`."""
-    return any(image["Reference"].startswith(f"{built}@") for image in unless_not_found(client.get, IMAGES) or ())
+    return any(
+        image["Reference"].startswith(f"{built}@") for image in unless_not_found(lambda: client.get(IMAGES)) or ()
+    )
 
 
-def _runs(service: Json | None, built: str, image: str) -> Runs:
+def _runs(service: api.Service | None, built: str, image: str) -> Runs:
     if service is None:
         return Runs.OTHER
     if (service["Spec"].get("Labels") or {}).get(IMAGE) == built:

@@ -11,7 +11,7 @@ from core.errors import PyswarmError
 from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import IMAGE, service_name
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.build_or_pull import built_services, named_image
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
@@ -25,6 +25,7 @@ from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.upload import IMAGES, check_daemon
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.retry import is_temporary
+from pyswarm.common import api
 from pyswarm.common.builds.recipe import MAIN
 
 _TAG = "latest"
@@ -37,8 +38,8 @@ class _Job:
     """One build, and the bodies of the services that get its image."""
 
     inputs: Inputs
-    services: list[Json] = field(default_factory=list)
-    stored: Json = None
+    services: list[api.ServiceSpec] = field(default_factory=list)
+    stored: api.Image | None = None
     """The stored image that makes the build unnecessary."""
 
     @property
@@ -104,6 +105,7 @@ class StackBuilds:
             if only and all(service["Name"] != only for service in job.services):
                 continue
             with _failure_of(job.names):
+                labels: Mapping[str, str]
                 if job.stored:
                     self._reporter.info(f"The build for {job.names} is up to date")
                     digest, labels = job.stored["Digest"], job.stored["Labels"]
@@ -114,7 +116,7 @@ class StackBuilds:
     def _store(self, job: _Job, digest: str, labels: Mapping[str, str]) -> None:
         """Store the image under each service's own name, so that no service depends on the name of another."""
 
-        def store(service: Json) -> None:
+        def store(service: api.ServiceSpec) -> None:
             name, _, _ = split_reference(service["Labels"][IMAGE])
             reference = cluster_reference(name, digest)
             if not job.stored or self._running.get(service["Name"]) != reference:
@@ -125,7 +127,7 @@ class StackBuilds:
             list(threads.map(store, job.services))
 
 
-def _set_image(service: Json, image: str) -> None:
+def _set_image(service: api.ServiceSpec, image: str) -> None:
     service["TaskTemplate"]["ContainerSpec"]["Image"] = image
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from core.settings.releases import Action
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.deploy import deploy_directly
@@ -18,11 +18,12 @@ from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.side_effects import restarted, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
-from pyswarm.client.lookups import objects_of, services_by_name
+from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.releases import changed_services, heading, not_deployed
 from pyswarm.client.workloads import is_cron_job
+from pyswarm.common import api
 from pyswarm.common.rights import gained_rights
 
 
@@ -59,7 +60,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
 
 def _prepare(
     client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter
-) -> tuple[dict[str, Json], dict[str, Headers], str]:
+) -> tuple[dict[str, api.Service], dict[str, Headers], str]:
     """Store the images and files. Return the stack's services, their credentials, and lines to add to an error."""
     builds = StackBuilds(client, desired, options, reporter)
     builds.run()
@@ -71,7 +72,11 @@ def _prepare(
 
 
 def _report_changes(
-    desired: DesiredStack, before: Mapping[str, Json], response: Json, options: DeployOptions, reporter: Reporter
+    desired: DesiredStack,
+    before: Mapping[str, api.Service],
+    response: api.ReleaseResult,
+    options: DeployOptions,
+    reporter: Reporter,
 ) -> None:
     """Report what the release changes. Under the policy swarm, list all services in the words of `docker stack`."""
     release = response.get("Release")
@@ -89,11 +94,11 @@ def _report_changes(
         reporter.info(description(service, before.get(service["Name"])))
 
 
-def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporter: Reporter) -> None:
+def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, api.Service], reporter: Reporter) -> None:
     lines = [
         f"!   {service['Name']}: {text}"
         for service in desired.services
-        for text in gained_rights(existing.get(service["Name"], {}).get("Spec"), service)
+        for text in gained_rights(specs_of(existing).get(service["Name"]), service)
     ]
     if lines:
         heading = "! WARNING: these services gain access to their nodes, beyond that of a usual container:"

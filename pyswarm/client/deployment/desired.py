@@ -20,7 +20,7 @@ from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.routes import mistaken_route_keys
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client, files_path
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.node_paths import label_paths
 from pyswarm.client.deployment.options import DeployOptions
@@ -36,8 +36,9 @@ from pyswarm.client.inputs.families import FAMILIES
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.workloads import with_kept_count
+from pyswarm.common import api
+from pyswarm.common.references import ID_KEY, NAME_KEY, NOUNS, file_references
 
-NOUNS = ("secret", "config")
 _CHECK = "/pyswarm/services/check"
 
 
@@ -45,10 +46,10 @@ class DesiredStack(NamedTuple):
     """The bodies of the API calls that create a stack's objects."""
 
     name: str
-    networks: list[Json]
+    networks: list[api.NetworkSpec]
     external_networks: list[str]
-    files: dict[str, list[Json]]
-    services: list[Json]
+    files: dict[str, list[api.SecretSpec]]
+    services: list[api.ServiceSpec]
     source: Stack
     """The files. Their services have the same order as `services`."""
     copied: Copied
@@ -98,18 +99,16 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
     return desired
 
 
-def add_ids(service: Json, id_of: Callable[[str, str], str]) -> None:
+def add_ids(service: api.ServiceSpec, id_of: Callable[[str, str], str]) -> None:
     """Add the ids of the service's secrets and configs.
 
     `id_of` gets a noun (`secret` or `config`) and a name. It returns the id.
     """
-    for noun in NOUNS:
-        kind = noun.capitalize()
-        for reference in service["TaskTemplate"]["ContainerSpec"].get(f"{kind}s") or ():
-            reference[f"{kind}ID"] = id_of(noun, reference[f"{kind}Name"])
+    for noun, reference in file_references(service):
+        reference[ID_KEY[noun]] = id_of(noun, reference[NAME_KEY[noun]])
 
 
-def with_placeholder_ids(services: Sequence[Json]) -> Sequence[Json]:
+def with_placeholder_ids(services: Sequence[api.ServiceSpec]) -> Sequence[api.ServiceSpec]:
     """Return copies for API calls that change nothing. New secrets and configs have no ids yet, so use their names."""
     copies = deepcopy(services)
     for service in copies:
@@ -127,7 +126,7 @@ def _check_names(stack: Stack, name: str) -> None:
 
 
 def _foreign_volumes(
-    stack: Stack, name: str, services: Sequence[Json], existing: Sequence[Json], is_safe: bool
+    stack: Stack, name: str, services: Sequence[api.ServiceSpec], existing: Sequence[api.Service], is_safe: bool
 ) -> Iterator[str]:
     """Yield a warning for each volume that another stack defines too. With `is_safe`, refuse a new mount of it."""
     used = {mount["Source"] for service in services for mount in named_volumes(service)}
@@ -162,7 +161,7 @@ def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None
                 )
     for noun in NOUNS:
         needed = _external(getattr(stack, f"{noun}s"), f"{noun}s", desired.name)
-        if needed and (missing := needed.keys() - {item["Spec"]["Name"] for item in client.get(f"/{noun}s")}):
+        if needed and (missing := needed.keys() - {item["Spec"]["Name"] for item in client.get(files_path(noun))}):
             needed[min(missing)].fail(
                 "external",
                 f"{noun} {min(missing)} is declared as external, but could not be found: "
@@ -170,7 +169,7 @@ def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None
             )
 
 
-def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, known: Sequence[Json]) -> None:
+def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, known: Sequence[api.Network]) -> None:
     """Raise StackError for a network that the daemon would refuse to create."""
     existing = {network["Name"] for network in known if network["Scope"] == "swarm"}
     new = {body["Name"]: body for body in desired.networks if body["Name"] not in existing}
@@ -184,7 +183,7 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
                 definition.fail("", error.reason)
 
 
-def _check_routes(client: Client, desired: DesiredStack, prunable: Sequence[Json]) -> None:
+def _check_routes(client: Client, desired: DesiredStack, prunable: Sequence[api.Service]) -> None:
     """Raise an error if the cluster would refuse a route. It has the place in the files, if it is about one service."""
     keys = {service_name(desired.name, key): key for key in desired.source.services}
     own = [item["Spec"]["Name"] for item in prunable if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
@@ -204,7 +203,7 @@ def _external(definitions: Mapping[str, Table], section: str, stack: str) -> dic
     return {object_name(stack, key, item): item for key, item in found if is_external(item)}
 
 
-def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json]) -> None:
+def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[api.Service]) -> None:
     """Raise StackError if a service's name is taken outside the stack, or if its change is refused."""
     name = desired.name
     specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
@@ -220,7 +219,7 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json
         _check_mistaken_keys(section, spec, body)
 
 
-def _check_mistaken_keys(service: Section, current: Json, desired: Json) -> None:
+def _check_mistaken_keys(service: Section, current: api.ServiceSpec, desired: api.ServiceSpec) -> None:
     """Raise StackError if the service would lose the settings of an `x-` key, and has a mistaken key for them."""
     route = next(iter(removed_routes([current], [desired])), "")
     losses = [(route and f"the route {route}", mistaken_route_keys(service))]
@@ -231,7 +230,7 @@ def _check_mistaken_keys(service: Section, current: Json, desired: Json) -> None
             section.fail(key, f"{reason}. Correct or delete it: the deployment would remove {loss}")
 
 
-def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[Json]) -> None:
+def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[api.Service]) -> None:
     """Raise StackError if a service of the stack publishes the same port as another service.
 
     Several services may publish the same port in host mode. If `prune` is true, the stack's services that are no longer

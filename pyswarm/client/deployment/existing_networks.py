@@ -1,20 +1,23 @@
 """Compares the networks in a stack's files with those in the cluster. The settings of a network cannot change."""
 
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Literal
 
 from core.model.network import ENCRYPTED, is_encrypted
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name
 from pyswarm.client.compose.networks import network_body
 from pyswarm.client.compose.section import Section
+from pyswarm.common import api
 
-Json = Any
+_FLAGS: Mapping[str, Literal["Internal", "Attachable", "EnableIPv6"]] = {
+    "internal": "Internal",
+    "attachable": "Attachable",
+    "enable_ipv6": "EnableIPv6",
+}
 
-_FLAGS = {"internal": "Internal", "attachable": "Attachable", "enable_ipv6": "EnableIPv6"}
 
-
-def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterator[str]:
+def check_networks(stack: Stack, name: str, existing: Sequence[api.Network]) -> Iterator[str]:
     """Yield a warning for each setting that an existing network does not have.
 
     Raises StackError if a network must be internal or encrypted, but is not.
@@ -31,7 +34,7 @@ def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterato
         )
         if definition.flag("internal") and not network["Internal"]:
             definition.fail("internal", f"network {network['Name']} exists and is not internal; {advice}")
-        if is_encrypted(definition.mapping("driver_opts")) and not is_encrypted(network["Options"]):
+        if is_encrypted(definition.mapping("driver_opts")) and not is_encrypted(network["Options"] or {}):
             definition.fail("driver_opts", f"network {network['Name']} exists and is not encrypted; {advice}")
         if not is_external(definition) and (
             different := ", ".join(_differences(network_body(stack, name, key), network))
@@ -39,9 +42,9 @@ def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterato
             yield f"{table.place}: {definition.path}: the existing network differs in {different}; {advice}\n"
 
 
-def _differences(wanted: Json, network: Json) -> Iterator[str]:
+def _differences(wanted: api.NetworkSpec, network: api.Network) -> Iterator[str]:
     yield from (key for key, field in _FLAGS.items() if wanted[field] != network[field])
-    if not _normal(wanted["Options"]).items() <= {ENCRYPTED: False, **_normal(network["Options"])}.items():
+    if not _normal(wanted["Options"] or {}).items() <= {ENCRYPTED: False, **_normal(network["Options"] or {})}.items():
         yield "driver_opts"
     subnets = {config.get("Subnet") for config in network["IPAM"]["Config"]}
     stated = {config.get("Subnet", "").lower() for config in wanted.get("IPAM", {}).get("Config", ())}
@@ -49,6 +52,6 @@ def _differences(wanted: Json, network: Json) -> Iterator[str]:
         yield "ipam"
 
 
-def _normal(options: Json) -> Json:
+def _normal(options: Mapping[str, str]) -> Mapping[str, object]:
     """Return the options with one value for each meaning of `encrypted`."""
     return {**options, ENCRYPTED: is_encrypted(options)} if ENCRYPTED in options else options

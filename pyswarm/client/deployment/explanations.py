@@ -2,12 +2,15 @@
 
 from collections.abc import Iterator, Sequence
 
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.progress.verification import NOT_AS_SPECIFIED
 from pyswarm.client.texts.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
 from pyswarm.client.texts.reasons import reasons
+from pyswarm.common import api
+
+FINDINGS = ApiPath[list[api.Finding]]("/pyswarm/findings")
 
 
 def failure_reasons(client: Client, services: Sequence[ServiceProgress]) -> Iterator[str]:
@@ -17,7 +20,7 @@ def failure_reasons(client: Client, services: Sequence[ServiceProgress]) -> Iter
     """
     has_other_cause = not all(progress.is_up for progress in services)
     for progress in services:
-        explanation = unless_not_found(read_explanation, client, progress.name) or {}
+        explanation = unless_not_found(read_explanation, client, progress.name)
         is_past = has_other_cause and progress.is_up
         findings = [item for item in findings_of(explanation) if not (is_past and item["Kind"] == "failures")]
         lines = problem_lines(findings, explanation) if problems_in(findings) or not progress.error else []
@@ -27,7 +30,7 @@ def failure_reasons(client: Client, services: Sequence[ServiceProgress]) -> Iter
             yield f"{progress.name}: " + "\n".join(lines or [progress.error or progress.text])
 
 
-def problem_lines(findings: Sequence[Json], explanation: Json) -> list[str]:
+def problem_lines(findings: Sequence[api.Finding], explanation: api.Explanation | None) -> list[str]:
     """Return the lines for all findings but the notes."""
     shown = [item for item in findings if item["Severity"] != NOTE]
     if shown and all(item["Kind"] == VOLUME for item in shown) and any(item["Kind"] == "running" for item in findings):
@@ -35,11 +38,11 @@ def problem_lines(findings: Sequence[Json], explanation: Json) -> list[str]:
     return reasons(shown, explanation)
 
 
-def read_explanation(client: Client, name: str) -> Json:
-    return client.get(path_to("/pyswarm/services", name) + "/explain")
+def read_explanation(client: Client, name: str) -> api.Explanation:
+    return client.get(ApiPath[api.Explanation](path_to("/pyswarm/services", name) + "/explain"))
 
 
-def release_findings(client: Client, stack: str) -> list[Json]:
+def release_findings(client: Client, stack: str) -> list[api.Finding]:
     """Return a finding if the stack's newest release runs, or has not succeeded."""
     filters = {"stack": [stack], "code": ["release"]}
-    return unless_not_found(lambda path: client.get(path, {"filters": filters}), "/pyswarm/findings") or []
+    return unless_not_found(lambda: client.get(FINDINGS, {"filters": filters})) or []

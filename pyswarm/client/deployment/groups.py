@@ -4,11 +4,12 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
 
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.port_order import has_released_ports, port_holders
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.retry import with_retries
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
 
 _MAX_POLLS = 50
 _POLL = 0.1
@@ -16,8 +17,8 @@ _POLL = 0.1
 
 
 def groups_to_send(
-    client: Client, services: Sequence[Json], existing: Mapping[str, Json], size: int
-) -> Iterator[list[Json]]:
+    client: Client, services: Sequence[api.ServiceSpec], existing: Mapping[str, api.Service], size: int
+) -> Iterator[list[api.ServiceSpec]]:
     """Yield groups of at most `size` services. The caller sends a group before it requests the next one.
 
     Services that give up a published port to another service come first, one at a time. `services` are the
@@ -31,7 +32,7 @@ def groups_to_send(
     yield from independent_groups((service for name, service in by_name.items() if name not in holders), size)
 
 
-def _wait_for_release(client: Client, before: Json) -> None:
+def _wait_for_release(client: Client, before: api.Service) -> None:
     """Wait until other services can publish the ports that a service has given up.
 
     `before` is the service before its update. Stop waiting after some seconds. If the managers have not released a port
@@ -44,14 +45,14 @@ def _wait_for_release(client: Client, before: Json) -> None:
         time.sleep(_POLL)
 
 
-def independent_groups(services: Iterable[Json], size: int) -> Iterator[list[Json]]:
+def independent_groups(services: Iterable[api.ServiceSpec], size: int) -> Iterator[list[api.ServiceSpec]]:
     """Split `services` into groups of at most `size` services. Each service comes after its prerequisites' groups.
 
     The order of the services changes only where a prerequisite has to come earlier.
     """
     by_name = {service["Name"]: service for service in services}
     needed = prerequisites(by_name)
-    group: dict[str, Json] = {}
+    group: dict[str, api.ServiceSpec] = {}
     for name in _in_order(by_name, needed):
         if len(group) == size or group.keys() & needed[name]:
             yield list(group.values())
@@ -61,7 +62,7 @@ def independent_groups(services: Iterable[Json], size: int) -> Iterator[list[Jso
         yield list(group.values())
 
 
-def prerequisites(services: Mapping[str, Json]) -> dict[str, list[str]]:
+def prerequisites(services: Mapping[str, api.ServiceSpec]) -> dict[str, list[str]]:
     """Return, for each service, its dependencies and the services that bind its volumes to a node.
 
     A service with one replica binds its volumes. If other services with the same volume were created first, their tasks
@@ -86,7 +87,7 @@ def prerequisites(services: Mapping[str, Json]) -> dict[str, list[str]]:
     return needed
 
 
-def _has_one_replica(service: Json) -> bool:
+def _has_one_replica(service: api.ServiceSpec) -> bool:
     mode = service["Mode"]
     return "Replicated" in mode and (mode["Replicated"] or {}).get("Replicas", 1) == 1
 

@@ -4,21 +4,23 @@ from collections.abc import Mapping
 from urllib.parse import quote
 
 from core.settings.run_options import NEVER
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import ApiError
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 
-def registry_path(image: str) -> str:
+def registry_path(image: str) -> ApiPath[api.Distribution]:
     """Return the path of the API's call that reads the image's digest and platforms from its registry."""
-    return f"/distribution/{quote(image, safe='/:@')}/json"
+    return ApiPath(f"/distribution/{quote(image, safe='/:@')}/json")
 
 
-def is_never_pulled(template: Json) -> bool:
+def is_never_pulled(template: api.TaskSpec) -> bool:
     """Return whether nodes use only their own copies of a task template's image, which need not have a digest."""
     return bool((template["ContainerSpec"].get("RunOptions") or {}).get("PullPolicy") == NEVER)
 
 
-def pin_image(client: Client, template: Json, headers: Mapping[str, str]) -> str:
+def pin_image(client: Client, template: api.TaskSpec, headers: Mapping[str, str]) -> str:
     """Read the image's digest and platforms from its registry, and write them into a task template.
 
     Return a warning if the registry cannot be read, else an empty string.
@@ -44,8 +46,7 @@ def pin_image(client: Client, template: Json, headers: Mapping[str, str]) -> str
     return ""
 
 
-def _platform(platform: Json) -> Json:
+def _platform(platform: Mapping[str, str]) -> api.Platform:
     architecture = platform.get("architecture", "")
     # Some images report `arm`, but nodes report a variant such as `armv7l`. An empty architecture matches every node.
-    fields = {"Architecture": "" if architecture == "arm" else architecture, "OS": platform.get("os", "")}
-    return {name: value for name, value in fields.items() if value}
+    return omit_zero(Architecture="" if architecture == "arm" else architecture, OS=platform.get("os", ""))

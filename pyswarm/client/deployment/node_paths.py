@@ -18,8 +18,9 @@ from core.settings.socket_mounts import normal_path
 from pyswarm.client.compose.binds import Bind, bind_mounts, subject
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.relative_paths import absolute
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.paths import stored_paths
+from pyswarm.common import api
 
 
 class OnNodes(NamedTuple):
@@ -31,7 +32,12 @@ class OnNodes(NamedTuple):
 
 
 def label_paths(
-    client: Client, stack: Stack, name: str, services: Sequence[Json], existing: Sequence[Json], leave: Collection[str]
+    client: Client,
+    stack: Stack,
+    name: str,
+    services: Sequence[api.ServiceSpec],
+    existing: Sequence[api.Service],
+    leave: Collection[str],
 ) -> OnNodes:
     """Add a label to `services` for each bind mount whose source the nodes must check.
 
@@ -76,7 +82,7 @@ def _line(meaning: str, binds: Sequence[Bind]) -> str:
     return f"{subject(bind.service for bind in binds)} {mounts}: {meaning}"
 
 
-def _bind_mounts(specs: Sequence[Json]) -> Mapping[tuple[str, str], Json]:
+def _bind_mounts(specs: Sequence[api.ServiceSpec]) -> Mapping[tuple[str, str], api.Mount]:
     """Return the bind mounts by service name and target, without the copies of a project's files."""
     return {
         (spec["Name"], mount["Target"]): mount
@@ -86,13 +92,15 @@ def _bind_mounts(specs: Sequence[Json]) -> Mapping[tuple[str, str], Json]:
     }
 
 
-def _is_checked(bind: Bind, mount: Json) -> bool:
+def _is_checked(bind: Bind, mount: api.Mount) -> bool:
     """Return False if every node has the source. With `create_host_path`, every node creates an absolute one."""
     is_created = not bind.in_project and (mount.get("BindOptions") or {}).get("CreateMountpoint")
     return not (is_everywhere(bind.source) or is_created)
 
 
-def _earlier_sources(stored: Sequence[Json], existing: Sequence[Json]) -> Iterator[tuple[tuple[str, str], str]]:
+def _earlier_sources(
+    stored: Sequence[api.HostPath], existing: Sequence[api.Service]
+) -> Iterator[tuple[tuple[str, str], str]]:
     """Yield the service name and target of each written mount with its source, the present mounts last."""
     for path in sorted(stored, key=lambda path: path["Version"]["Index"]):
         yield from ((place, path["Path"]) for place in (path["Targets"] or {}).items() if path["Hostname"])

@@ -2,9 +2,9 @@
 
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import service_name
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.builds import StackBuilds
-from pyswarm.client.deployment.desired import NOUNS, desired_stack
+from pyswarm.client.deployment.desired import desired_stack
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import with_cluster_settings
 from pyswarm.client.deployment.reporter import Reporter
@@ -12,11 +12,13 @@ from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.deployment.supporting_objects import create_objects
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.project_files.upload import store_archive
+from pyswarm.common import api
+from pyswarm.common.references import NAME_KEY, NOUNS, file_references
 
 
 def spec_from_files(
     client: Client, stack: Stack, key: str, options: DeployOptions, reporter: Reporter
-) -> tuple[Json, Headers]:
+) -> tuple[api.ServiceSpec, Headers]:
     """Return the spec of the service `key`, and the headers with its registry credentials.
 
     Store its image, files, networks, secrets and configs. No service changes.
@@ -40,6 +42,5 @@ def spec_from_files(
     return spec, headers[spec["Name"]]
 
 
-def _used(spec: Json, noun: str) -> set[str]:
-    kind = noun.capitalize()
-    return {reference[f"{kind}Name"] for reference in spec["TaskTemplate"]["ContainerSpec"].get(f"{kind}s") or ()}
+def _used(spec: api.ServiceSpec, noun: str) -> set[str]:
+    return {reference[NAME_KEY[noun]] for kind, reference in file_references(spec) if kind == noun}

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from core.model.network import ENCRYPTED, is_encrypted
 from core.settings.releases import Action
 from core.settings.sidecars import SHARES
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, files_path, path_to
 from pyswarm.client.deployment.builds import StackBuilds
-from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
+from pyswarm.client.deployment.desired import DesiredStack, add_ids
 from pyswarm.client.deployment.explanations import release_findings
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import try_release
@@ -19,6 +19,8 @@ from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
 from pyswarm.client.texts.workloads import planned_effect, planned_role
 from pyswarm.client.workloads import is_cron_job
+from pyswarm.common import api
+from pyswarm.common.references import NOUNS
 from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions, route_settings
 
@@ -39,16 +41,16 @@ def plan_stack(
     prepare_services(client, known, existing, builds.services, options, reporter)
     tried = options.has_releases and try_release(client, desired, {}, options, reporter, is_dry_run=True)
     warn_of_side_effects(client, desired, restarted(client, desired, existing), known, reporter)
-    ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")} for noun in NOUNS}
+    ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun))} for noun in NOUNS}
     objects = list(_new_objects(client, desired, ids, bool(tried)))
     changed = _services(client, desired, existing, ids, options.prune, show_values)
     for finding in release_findings(client, desired.name) if tried else ():
         if finding["Severity"] == "progress":
             reporter.warn(f"note: {finding['Message']}")
-    return [*needed_builds, *objects, *changed, *_repeated_runs(tried or {}, existing)]
+    return [*needed_builds, *objects, *changed, *(_repeated_runs(tried, existing) if tried else ())]
 
 
-def _repeated_runs(response: Json, existing: Mapping[str, Json]) -> Iterator[str]:
+def _repeated_runs(response: api.ReleaseResult, existing: Mapping[str, api.Service]) -> Iterator[str]:
     """Yield a line for each unchanged migration that the release runs. Jobs run at each deployment, and get none."""
     for item in response.get("Release", {}).get("Services", ()):
         if item["Action"] == Action.RUN and item.get("OneShot") and not is_job(existing[item["Name"]]["Spec"]):
@@ -58,11 +60,11 @@ def _repeated_runs(response: Json, existing: Mapping[str, Json]) -> Iterator[str
 def _new_objects(client: Client, desired: DesiredStack, ids: _Ids, is_release: bool) -> Iterator[str]:
     """Yield the lines for networks, secrets and configs. Write the versions that a release restores into `ids`."""
     networks = {network["Name"] for network in objects_of(client, "networks", desired.name)}
-    for item in desired.networks:
-        if item["Name"] not in networks:
-            yield f"+ network {item['Name']}"
-            if ENCRYPTED in item["Options"]:
-                yield f"    {'encrypted' if is_encrypted(item['Options']) else 'not encrypted'} between nodes"
+    for network in desired.networks:
+        if network["Name"] not in networks:
+            yield f"+ network {network['Name']}"
+            if ENCRYPTED in (options := network.get("Options") or {}):
+                yield f"    {'encrypted' if is_encrypted(options) else 'not encrypted'} between nodes"
     for noun in NOUNS:
         for item in desired.files[noun]:
             if item["Name"] not in ids[noun]:
@@ -77,7 +79,12 @@ def _new_objects(client: Client, desired: DesiredStack, ids: _Ids, is_release: b
 
 
 def _services(
-    client: Client, desired: DesiredStack, existing: Mapping[str, Json], ids: _Ids, prune: bool, show_values: bool
+    client: Client,
+    desired: DesiredStack,
+    existing: Mapping[str, api.Service],
+    ids: _Ids,
+    prune: bool,
+    show_values: bool,
 ) -> Iterator[str]:
     names = network_names(client)
     specs = ({} if prune else specs_of(existing)) | {service["Name"]: service for service in desired.services}
@@ -107,14 +114,14 @@ def _services(
         )
 
 
-def _rights(current: Json | None, desired: Json) -> Iterator[str]:
+def _rights(current: api.ServiceSpec | None, desired: api.ServiceSpec) -> Iterator[str]:
     return (f"  ! gains access to its nodes: {text}" for text in gained_rights(current, desired))
 
 
 def lines_for(
-    current: Json,
-    desired: Json,
-    specs: Mapping[str, Json],
+    current: api.ServiceSpec,
+    desired: api.ServiceSpec,
+    specs: Mapping[str, api.ServiceSpec],
     found: Sequence[FieldChange],
     new_data: Sequence[str],
     show_values: bool = False,

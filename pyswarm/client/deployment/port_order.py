@@ -2,15 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
-from typing import Any
 
 from core.errors import InvalidArgument
 from core.host_addresses import PortHolders
+from pyswarm.common import api
 
-Json = Any
 
-
-def port_holders(services: Sequence[Json], existing: Mapping[str, Json]) -> list[str]:
+def port_holders(services: Sequence[api.ServiceSpec], existing: Mapping[str, api.Service]) -> list[str]:
     """Return the names of the services that hold a port which another service will publish.
 
     These services must be updated before all others, in the returned order. `services` are the new specs. `existing`
@@ -45,7 +43,7 @@ def port_holders(services: Sequence[Json], existing: Mapping[str, Json]) -> list
         ) from None
 
 
-def has_released_ports(before: Json, service: Json) -> bool:
+def has_released_ports(before: api.Service, service: api.Service) -> bool:
     """Return whether the managers have released the ports that the service has given up.
 
     `before` is the service before its update, and `service` is the service now.
@@ -56,10 +54,10 @@ def has_released_ports(before: Json, service: Json) -> bool:
     return given_up.isdisjoint(published_ports(service.get("Endpoint")))
 
 
-def published_ports(endpoint: Json) -> dict[tuple[str, int, str], str]:
+def published_ports(endpoint: api.Endpoint | api.EndpointSpec | None) -> dict[tuple[str, int, str], str]:
     """Return the mode of each published port that has a number. The keys are protocol, number and host address."""
     return {
         (port.get("Protocol", "tcp"), port["PublishedPort"], port.get("HostIP", "")): port.get("PublishMode", "ingress")
-        for port in (endpoint or {}).get("Ports") or ()
+        for port in (endpoint.get("Ports") if endpoint else None) or ()
         if port.get("PublishedPort")
     }

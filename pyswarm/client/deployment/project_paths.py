@@ -8,7 +8,7 @@ from core.settings.volumes import Policy
 from pyswarm.client.compose.binds import bind_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.relative_paths import absolute
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.images.upload import IMAGES, check_daemon
@@ -17,10 +17,11 @@ from pyswarm.client.paths import stored_paths
 from pyswarm.client.project_files.deployed import Deployed
 from pyswarm.client.project_files.mounts import ClusterState, Conversion, Copied, refuse_loss
 from pyswarm.client.volumes import VOLUMES
+from pyswarm.common import api
 
 
 def convert_project_paths(
-    client: Client, stack: Stack, name: str, services: Sequence[Json], options: DeployOptions
+    client: Client, stack: Stack, name: str, services: Sequence[api.ServiceSpec], options: DeployOptions
 ) -> Copied:
     """Read the state of the cluster, and call `converted`. Change nothing in the cluster."""
     if not options.leave_data and not any(bind.in_project for bind in bind_mounts(stack, name)):
@@ -29,16 +30,21 @@ def convert_project_paths(
         check_daemon(client)
     state = ClusterState(
         objects_of(client, "services", name),
-        unless_not_found(client.get, VOLUMES, {"all": True}) or (),
+        unless_not_found(lambda: client.get(VOLUMES, {"all": True})) or (),
         stored_paths(client) or (),
-        lambda reference: unless_not_found(client.get, f"{IMAGES}/{reference}") is not None,
+        lambda reference: unless_not_found(lambda: client.get(f"{IMAGES}/{reference}")) is not None,
         pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PREFER).waits,
     )
     return converted(stack, name, services, state, copies, options.leave_data)
 
 
 def converted(
-    stack: Stack, name: str, services: Sequence[Json], state: ClusterState, copies: bool, leave_data: Collection[str]
+    stack: Stack,
+    name: str,
+    services: Sequence[api.ServiceSpec],
+    state: ClusterState,
+    copies: bool,
+    leave_data: Collection[str],
 ) -> Copied:
     """Replace the mounts of project paths in `services`, if the deployment `copies` files.
 

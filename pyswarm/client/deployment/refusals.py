@@ -5,18 +5,17 @@ Only managers know all rules, and they see specs, not files. So the keys are lef
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.connection import Json
 from pyswarm.client.errors import ApiError
+from pyswarm.common import api
 
 
 @contextmanager
-def refusals_with_lines(stack: Stack, name: str, check: Callable[[Json], object]) -> Iterator[None]:
+def refusals_with_lines(stack: Stack, name: str, check: Callable[[api.ServiceSpec], object]) -> Iterator[None]:
     """Turn an ApiError into a StackError, if `check` raises the same error for the body of one service."""
 
     def is_refused(key: str, refusal: ApiError) -> bool:
@@ -40,7 +39,7 @@ def refusals_with_lines(stack: Stack, name: str, check: Callable[[Json], object]
         raise StackError(place, path, error.about(subject)) from None
 
 
-def _cause(value: Any, place: Place, path: str, is_refused: Callable[[], bool]) -> tuple[Place, str]:
+def _cause(value: object, place: Place, path: str, is_refused: Callable[[], bool]) -> tuple[Place, str]:
     """Return the place and path of the innermost part of `value` without which `is_refused` is false."""
     if isinstance(value, Table):
         for key in list(value):

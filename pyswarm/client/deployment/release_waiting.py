@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from core.clock import SECOND
 from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, State
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.explanations import failure_reasons
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT, DeployOptions
 from pyswarm.client.deployment.releases import path_of
@@ -23,6 +23,7 @@ from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import findings_of, lines_of, problems_in
 from pyswarm.client.texts.releases import cause_of, changed_services, ending, progress_of
+from pyswarm.common import api
 
 _ENDED_BY_USERS = (Cause.CANCELLED, Cause.SUPERSEDED, Cause.CHANGED)
 _UNDER_WAY = (Progress.UPDATING, Progress.WATCHING)
@@ -33,7 +34,7 @@ T = TypeVar("T")
 class ReleaseFailed(OperationFailed):
     """The release has ended without success."""
 
-    def __init__(self, release: Json) -> None:
+    def __init__(self, release: api.Release) -> None:
         super().__init__("\n".join(ending(release)))
         self.is_reverted = release["State"] == State.REVERTED
 
@@ -42,7 +43,7 @@ class ReleaseWait:
     """Waits for a stack's release, as `options` demand. `before` has the stack's services before it, by name."""
 
     def __init__(
-        self, client: Client, stack: str, before: Mapping[str, Json], options: DeployOptions, reporter: Reporter
+        self, client: Client, stack: str, before: Mapping[str, api.Service], options: DeployOptions, reporter: Reporter
     ) -> None:
         self._client = client
         self._stack = stack
@@ -52,7 +53,7 @@ class ReleaseWait:
         self._advice = f"Check it with `pyswarm stack releases {stack}`, or end it with `pyswarm stack cancel {stack}`."
         self._details: dict[str, ServiceProgress] = {}
 
-    def run(self, release: Json | None, others: Sequence[str] = ()) -> None:
+    def run(self, release: api.Release | None, others: Sequence[str] = ()) -> None:
         """Wait for `release`, which is None if nothing changes. An interrupt ends the wait, but not the release.
 
         Under `safe`, raise the interrupt again, so that a script does not go on. Swarm's command succeeds after one.
@@ -76,7 +77,7 @@ class ReleaseWait:
         if waits:
             if release:
                 self._reporter.status(next(ending(release)))
-            changed = [item["Name"] for item in changed_services(release or {}) if item["Action"] != Action.REMOVE]
+            changed = [item["Name"] for item in changed_services(release) if item["Action"] != Action.REMOVE]
             names = list(dict.fromkeys([*changed, *others]))
             services = [
                 ServiceProgress(name, self._before.get(name), is_rollback=True, is_stable=True) for name in names
@@ -86,7 +87,7 @@ class ReleaseWait:
             if self._options.is_safe and not has_ended:
                 raise KeyboardInterrupt
 
-    def until_end(self, release: Json) -> Json:
+    def until_end(self, release: api.Release) -> api.Release:
         """Show the progress, then the cause of a failure, and then the revert. Return the ended release."""
         is_told, show, begin = False, self._reporter.start_progress(), time.monotonic()
         limit = self._options.timeout if release["Revert"] == Revert.NEVER else 0  # else it is the leader's deadline
@@ -113,7 +114,7 @@ class ReleaseWait:
                 raise OperationFailed("\n".join([not_up(self._stack, limit), *reasons, end]))
         return found
 
-    def _until_sent(self, release: Json) -> Json:
+    def _until_sent(self, release: api.Release) -> api.Release:
         """Return the release once each service has its spec, or waits for another service."""
         for found in self._polls(release):
             waiting = [item for item in found["Services"] if item.get("Progress") == Progress.WAITING]
@@ -121,8 +122,8 @@ class ReleaseWait:
                 break
         return self.until_end(found) if _is_refused(found) else found
 
-    def _polls(self, release: Json) -> Iterator[Json]:
-        path = path_of(self._stack, f"releases/{release['Number']}")
+    def _polls(self, release: api.Release) -> Iterator[api.Release]:
+        path = ApiPath[api.Release](path_of(self._stack, f"releases/{release['Number']}"))
         while True:
             yield self._retried(lambda: self._client.get(path))
             time.sleep(INTERVAL)
@@ -132,7 +133,7 @@ class ReleaseWait:
         seconds = max(self._options.timeout or 0, DEFAULT_TIMEOUT) / SECOND
         return across_restarts(call, advice, self._reporter.warn, seconds)
 
-    def _lines(self, release: Json) -> list[Line]:
+    def _lines(self, release: api.Release) -> list[Line]:
         """Return a line for each changed service, and then the problems for which the release waits."""
         items = [item for item in release["Services"] if "Progress" in item]
         if cause := release.get("Cause"):
@@ -154,7 +155,7 @@ class ReleaseWait:
                 texts[name] = texts[name] if detail.done or detail.error else detail.text  # only the leader decides
         return [*(Line(*pair) for pair in texts.items()), *warnings_of([self._details[name] for name in busy])]
 
-    def _cause_lines(self, release: Json) -> Iterator[str]:
+    def _cause_lines(self, release: api.Release) -> Iterator[str]:
         """Yield why the release has failed, with the last output of the task that has caused it."""
         cause = release["Cause"]
         if cause["Code"] in _ENDED_BY_USERS:
@@ -163,7 +164,7 @@ class ReleaseWait:
         subject = f"Release {release['Number']} of {self._stack}" if self._options.is_safe else self._stack
         yield not_up(subject, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
         yield cause_of(cause)
-        name = cause.get("Service")
+        name = cause.get("Service", "")
         found = next((findings_of(item) for item in release["Services"] if item["Name"] == name), [])
         # A revert may have removed the service or its waiting tasks, so an earlier poll can have the only findings.
         earlier = self._details[name].verification.causes if name in self._details else []
@@ -176,5 +177,5 @@ def _reasons(client: Client, services: Sequence[ServiceProgress]) -> list[str]:
     return list(failure_reasons(client, services))
 
 
-def _is_refused(release: Json) -> bool:
-    return bool(release.get("Cause", {}).get("Code") == Cause.REFUSED)
+def _is_refused(release: api.Release) -> bool:
+    return release.get("Cause", {}).get("Code") == Cause.REFUSED

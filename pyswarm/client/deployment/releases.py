@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from core.settings.releases import NO_LIMIT, SAFE, SINCE, SWARM
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
 from pyswarm.client.deployment.options import DeployOptions
@@ -17,6 +17,7 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.retry import across_restarts
+from pyswarm.common import api
 
 _TOO_LARGE = 413
 REGISTRY_AUTH = "X-Registry-Auth"
@@ -57,7 +58,7 @@ def try_release(
     options: DeployOptions,
     reporter: Reporter,
     is_dry_run: bool = False,
-) -> Json:
+) -> api.ReleaseResult | None:
     """Send the release, and return the response; None if the stack is too large for a release."""
     try:
         return submit(client, desired.name, "releases", _release_of(desired, headers, options), reporter, is_dry_run)
@@ -72,7 +73,7 @@ def try_release(
         return None
 
 
-def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: DeployOptions) -> Json:
+def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: DeployOptions) -> Mapping[str, object]:
     """Return the request for a release. `headers` has the registry credentials by the services' names."""
     after = prerequisites({spec["Name"]: spec for spec in desired.services})
     services = [
@@ -93,7 +94,7 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
     }
 
 
-def settings_of(options: DeployOptions) -> Json:
+def settings_of(options: DeployOptions) -> Mapping[str, object]:
     """Return the fields that the requests for a release and for a rollback share."""
     return {
         "Ordered": options.is_safe,
@@ -104,20 +105,24 @@ def settings_of(options: DeployOptions) -> Json:
     }
 
 
-def submit(client: Client, stack: str, call: str, request: Json, reporter: Reporter, is_dry_run: bool = False) -> Json:
+def submit(
+    client: Client, stack: str, call: str, request: Mapping[str, object], reporter: Reporter, is_dry_run: bool = False
+) -> api.ReleaseResult:
     """Send the request to the stack's `call`, and return the response. Repeat it across restarts of managers.
 
     The leader recognizes a repeated request by its id, and so does not carry it out twice.
     """
     request, query = {**request, "RequestID": secrets.token_hex(16)}, {"dryRun": True} if is_dry_run else None
     advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
-    response = across_restarts(lambda: client.post(path_of(stack, call), request, query), advice, reporter.warn)
+    response = across_restarts(
+        lambda: client.post(ApiPath[api.ReleaseResult](path_of(stack, call)), request, query), advice, reporter.warn
+    )
     for warning in () if is_dry_run else response.get("Warnings") or ():  # `plan` has its own notes
         reporter.warn_once(warning)
     return response
 
 
-def sender() -> Json:
+def sender() -> Mapping[str, object]:
     """Return the fields of a release with the user and the machine."""
     found = {"ClientHost": socket.gethostname()}
     with suppress(KeyError, OSError):  # a user in a container may have no name
@@ -125,7 +130,7 @@ def sender() -> Json:
     return found
 
 
-def commit_in(folder: Path) -> Json:
+def commit_in(folder: Path) -> Mapping[str, object]:
     """Return the fields of a release with the commit of `folder`, and whether tracked files differ from it.
 
     Return no fields if the folder is in no repository, or if Git is missing.

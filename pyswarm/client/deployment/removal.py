@@ -6,31 +6,33 @@ from collections.abc import Mapping, Sequence
 
 from core.settings.one_offs import OF_STACK
 from core.words import pluralize
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError
-from pyswarm.client.lookups import name_of, objects_of
+from pyswarm.client.lookups import Supporting, name_of, objects_of
 from pyswarm.client.paths import folders_used_by
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.volumes import kept_volumes
 from pyswarm.client.volumes import volumes_of_stack
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
 
-SUPPORTING_COLLECTIONS = ("secrets", "configs", "networks")
-"""The collections of a stack's objects besides its services, in the order of their removal."""
+SUPPORTING_COLLECTIONS: Sequence[Supporting] = ("secrets", "configs", "networks")
+"""In the order of their removal."""
 
 
 def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = True) -> list[str]:
     """Remove all objects of the stack but its volumes, and return the errors. With `wait`, wait until its tasks end."""
-    found = {collection: objects_of(client, collection, stack) for collection in ("services", *SUPPORTING_COLLECTIONS)}
-    found["services"] += client.get("/services", {"filters": {"label": {f"{OF_STACK}={stack}": True}}})
-    if not any(found.values()):
+    services = objects_of(client, "services", stack)
+    others = {collection: objects_of(client, collection, stack) for collection in SUPPORTING_COLLECTIONS}
+    services += client.get("/services", {"filters": {"label": {f"{OF_STACK}={stack}": True}}})
+    if not (services or any(others.values())):
         reporter.warn(f"Nothing found in stack: {stack}")
         return []
-    volumes = volumes_of_stack(client, stack, found["services"])
-    folders = folders_used_by(client, found["services"])
-    errors = []
-    for collection, items in found.items():
+    volumes = volumes_of_stack(client, stack, services)
+    folders = folders_used_by(client, services)
+    errors = remove_objects(client, "services", services, reporter)
+    for collection, items in others.items():
         errors += remove_objects(client, collection, items, reporter)
     if errors:
         errors.append(f"failed to remove some resources from stack: {stack}")
@@ -43,15 +45,21 @@ def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = Tr
     return errors
 
 
-def remove_objects(client: Client, collection: str, items: Sequence[Json], reporter: Reporter) -> list[str]:
+def remove_objects(
+    client: Client, collection: str, items: Sequence[api.Service | api.Secret | api.Network], reporter: Reporter
+) -> list[str]:
     """Remove services, secrets, configs or networks in the order of their names, and return the errors.
 
     Sidecars come last, because their main services may need them until they have stopped.
     """
     noun = collection.removesuffix("s")
-    names = {name_of(item): item.get("ID") or item["Id"] for item in items}
+    names = {name_of(item): item["ID"] if "ID" in item else item["Id"] for item in items}
     errors = []
-    sidecars = {name_of(item) for item in items if collection == "services" and main_of(item["Spec"])}
+    sidecars = {
+        name_of(item)
+        for item in items
+        if collection == "services" and "Spec" in item and main_of({"Labels": item["Spec"].get("Labels") or {}})
+    }
     for name in sorted(names, key=lambda name: (name in sidecars, name)):
         reporter.info(f"Removing {noun} {name}")
         try:
@@ -78,8 +86,8 @@ def _wait_for_tasks(client: Client, stack: str, reporter: Reporter) -> None:
         time.sleep(INTERVAL)
 
 
-def left_on_lost_nodes(tasks: Sequence[Json], nodes: Sequence[Json]) -> Mapping[str, int]:
+def left_on_lost_nodes(tasks: Sequence[api.Task], nodes: Sequence[api.Node]) -> Mapping[str, int]:
     """Return the number of tasks on each host if all these hosts are down, else an empty mapping."""
     down = {node["ID"]: node["Description"]["Hostname"] for node in nodes if node["Status"]["State"] == "down"}
-    hosts = [down.get(task.get("NodeID")) for task in tasks]
+    hosts = [down.get(task.get("NodeID", "")) for task in tasks]
     return Counter(host for host in hosts if host) if all(hosts) else {}

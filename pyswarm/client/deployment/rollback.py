@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from core.settings.releases import Action, Outcome, State
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.direct.history import read_record
 from pyswarm.client.deployment.direct.rollback import restored_lines, roll_back_directly
 from pyswarm.client.deployment.options import DeployOptions
@@ -22,6 +22,7 @@ from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.lookups import network_names, services_by_name, specs_of
 from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.releases import changed_services, ending, heading
+from pyswarm.common import api
 
 
 def roll_back_stack(
@@ -40,7 +41,7 @@ def roll_back_stack(
     if number is not None:
         require_releases(options, "a rollback to a numbered release")
 
-    def read() -> tuple[object, dict[str, Json], dict[str, str]]:
+    def read() -> tuple[object, dict[str, api.Service], dict[str, str]]:
         return read_record(client, stack), services_by_name(client, stack), network_names(client)
 
     record, before, networks = across_restarts(read, NOTHING_CHANGED, reporter.warn)
@@ -52,7 +53,7 @@ def roll_back_stack(
         return
     request = {"To": number, "RunJobs": run_jobs, **settings_of(options)}
     try:
-        entries = changed_services(submit(client, stack, "rollback", request, reporter, True).get("Release", {}))
+        entries = changed_services(submit(client, stack, "rollback", request, reporter, True).get("Release"))
     except ApiError as error:
         raise OperationFailed(error.reason) from None
     if options.with_registry_auth:
@@ -74,7 +75,10 @@ def roll_back_stack(
 
 
 def _changes(
-    entries: list[Json], specs: Mapping[str, Json], networks: Mapping[str, str], show_values: bool
+    entries: list[api.ReleasedService],
+    specs: Mapping[str, api.ServiceSpec],
+    networks: Mapping[str, str],
+    show_values: bool,
 ) -> Iterator[str]:
     """Yield a text for each of a rollback's services. `specs` has the stack's present specs."""
     removed = sorted(item["Name"] for item in entries if item["Action"] == Action.REMOVE)
@@ -89,7 +93,7 @@ def _changes(
 def cancel_release(client: Client, stack: str, options: DeployOptions, reporter: Reporter) -> None:
     """End the stack's running release, and revert it. Raise ReleaseFailed if the wait shows that the revert fails."""
     require_releases(options, "stack cancel")
-    release = client.post(path_of(stack, "cancel"))
+    release = client.post(ApiPath[api.Release](path_of(stack, "cancel")))
     reporter.info(f"Cancelling release {release['Number']} of {stack}")
     if options.wait:
         release = ReleaseWait(client, stack, {}, options, reporter).until_end(release)

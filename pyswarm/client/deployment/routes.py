@@ -3,16 +3,19 @@
 from collections.abc import Iterable, Sequence
 
 from core.settings.routes import route_fields, valid_routes
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import unless_not_found
+from pyswarm.common import api
 
 
-def has_routes(specs: Iterable[Json]) -> bool:
+def has_routes(specs: Iterable[api.ServiceSpec]) -> bool:
     return any(valid_routes(spec.get("Labels") or {}) for spec in specs)
 
 
-def check_routes(client: Client, specs: Sequence[Json], removed: Sequence[str], secrets: Sequence[Json] = ()) -> None:
+def check_routes(
+    client: Client, specs: Sequence[api.ServiceSpec], removed: Sequence[str], secrets: Sequence[api.SecretSpec] = ()
+) -> None:
     """Raise ApiError if the cluster would refuse a route after it has stored `specs` and `secrets`.
 
     `removed` has the names of the services that the change removes.
@@ -21,20 +24,22 @@ def check_routes(client: Client, specs: Sequence[Json], removed: Sequence[str], 
         return
     used = {name for spec in specs for route in valid_routes(spec.get("Labels") or {}) for name in route.secrets}
     body = {"Services": specs, "Removed": removed, "Secrets": [item for item in secrets if item["Name"] in used]}
-    unless_not_found(client.post, "/pyswarm/routes/check", body)  # `check_known_fields` refuses earlier daemons
+    unless_not_found(lambda: client.post("/pyswarm/routes/check", body))  # `check_known_fields` refuses earlier daemons
 
 
-def removed_routes(current: Iterable[Json], desired: Iterable[Json]) -> dict[str, str]:
+def removed_routes(current: Iterable[api.ServiceSpec], desired: Iterable[api.ServiceSpec]) -> dict[str, str]:
     """Return the routes that only the `current` specs have. The result maps each host and path to a service's name."""
     kept = _owners(desired)
     return {key: name for key, name in _owners(current).items() if key not in kept}
 
 
-def report_removed_routes(current: Iterable[Json], desired: Iterable[Json], reporter: Reporter) -> None:
+def report_removed_routes(
+    current: Iterable[api.ServiceSpec], desired: Iterable[api.ServiceSpec], reporter: Reporter
+) -> None:
     """Report the routes that a stack loses. A route that moves to another service is not lost."""
     for key, name in removed_routes(current, desired).items():
         reporter.info(f"Removing route {key} of service {name}")
 
 
-def _owners(specs: Iterable[Json]) -> dict[str, str]:
+def _owners(specs: Iterable[api.ServiceSpec]) -> dict[str, str]:
     return {route.key: spec["Name"] for spec in specs for route in valid_routes(spec.get("Labels") or {})}

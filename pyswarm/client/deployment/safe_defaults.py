@@ -15,10 +15,10 @@ from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.start_order import COMPLETED, is_awaited
-from pyswarm.client.connection import Json
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import group_of, main_of
+from pyswarm.common import api
 
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 _MONITOR = 20 * SECOND
@@ -27,7 +27,7 @@ _MAX_PORTS = 100
 _EXPOSED = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/tcp)?", re.IGNORECASE)
 
 
-def with_safe_defaults(services: Sequence[Json], stack: Stack) -> list[Json]:
+def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack) -> list[api.ServiceSpec]:
     """Return copies of the specs with the defaults for all that the files leave out. Both have the same order."""
     specs = {service["Name"]: deepcopy(service) for service in services}
     lasting = [
@@ -52,7 +52,7 @@ def with_safe_defaults(services: Sequence[Json], stack: Stack) -> list[Json]:
     return list(specs.values())
 
 
-def obstacle(spec: Json, specs: Mapping[str, Json]) -> str:
+def obstacle(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> str:
     """Return why an old and a new task of the service may not run together, with advice; empty if they may.
 
     `specs` has the stack's services by name, for the service's sidecars.
@@ -60,7 +60,7 @@ def obstacle(spec: Json, specs: Mapping[str, Json]) -> str:
     return next((text for name in group_of(spec, specs) for text in _obstacles(specs[name])), "")
 
 
-def _obstacles(spec: Json) -> Iterator[str]:
+def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:
     template, options = spec["TaskTemplate"], _run_options(spec)
     networks = template.get("Networks") or ()
     if any(port.get("PublishMode") == "host" for port in spec["EndpointSpec"].get("Ports") or ()):
@@ -91,13 +91,13 @@ def _obstacles(spec: Json) -> Iterator[str]:
             )
 
 
-def _share_volumes_of_one_program(services: Sequence[tuple[Json, Table]]) -> None:
+def _share_volumes_of_one_program(services: Sequence[tuple[api.ServiceSpec, Table]]) -> None:
     """Allow several writers for each volume that two services of one build write, such as a web server and its worker.
 
     With more replicas, sharing would also change where the tasks run.
     """
     builds = {_image(spec): table["build"] for spec, table in services if table.get("build")}
-    writers: dict[str, dict[str, Json]] = {}
+    writers: dict[str, dict[str, api.ServiceSpec]] = {}
     for spec, _ in services:
         for mount in named_volumes(spec):
             if not mount.get("ReadOnly") and _labels(mount):  # an external volume has no labels
@@ -110,7 +110,7 @@ def _share_volumes_of_one_program(services: Sequence[tuple[Json, Table]]) -> Non
                     _labels(mount).setdefault(SHARING, Sharing.ALL.value)
 
 
-def _ports(spec: Json, table: Table) -> list[int]:
+def _ports(spec: api.ServiceSpec, table: Table) -> list[int]:
     """Return the TCP ports of the service's routes, `ports` and `expose`."""
     ports = {route.port for route in valid_routes(spec["Labels"])}
     published = spec["EndpointSpec"].get("Ports") or ()
@@ -120,18 +120,18 @@ def _ports(spec: Json, table: Table) -> list[int]:
     return sorted(port for port in ports if 0 < port < 65536)[:_MAX_PORTS]
 
 
-def _is_single(spec: Json) -> bool:
+def _is_single(spec: api.ServiceSpec) -> bool:
     replicated = spec["Mode"].get("Replicated")
     return replicated is not None and replicated.get("Replicas", 1) == 1 and autoscale.LABEL not in spec["Labels"]
 
 
-def _image(spec: Json) -> str:
-    return str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
+def _image(spec: api.ServiceSpec) -> str:
+    return spec["TaskTemplate"]["ContainerSpec"]["Image"]
 
 
-def _run_options(spec: Json) -> Json:
+def _run_options(spec: api.ServiceSpec) -> api.RunOptions:
     return spec["TaskTemplate"]["ContainerSpec"].get("RunOptions") or {}
 
 
-def _labels(mount: Json) -> Json:
+def _labels(mount: api.Mount) -> api.Labels:
     return (mount.get("VolumeOptions") or {}).get("Labels") or {}

@@ -6,9 +6,10 @@ from core.errors import FailedPrecondition
 from core.host_addresses import SINCE
 from core.levels import COMPLETE_SPEC_HEADER
 from core.settings import routes
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.inputs.families import WORKLOADS
+from pyswarm.common import api
 
 _NEWER_FIELDS = {
     "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
@@ -21,7 +22,7 @@ _NEWER_FIELDS = {
 _WORKLOADS_SINCE = 5
 
 
-def check_known_fields(client: Client, spec: Json) -> None:
+def check_known_fields(client: Client, spec: api.ServiceSpec) -> None:
     """Raise FailedPrecondition if the daemon would ignore a field of the spec."""
     addresses = _values(spec, ("EndpointSpec", "Ports", "HostIP"))
     if addresses and client.feature_level() < SINCE:
@@ -49,24 +50,29 @@ def check_known_fields(client: Client, spec: Json) -> None:
             )
 
 
-def _values(value: Json, keys: Sequence[str]) -> list[Json]:
+def _values(value: object, keys: Sequence[str]) -> list[object]:
     """Return the values that are set at the path `keys`. The path can lead through lists."""
     if not value or not keys:
         return [value] if value else []
     if isinstance(value, list):
         return [found for item in value for found in _values(item, keys)]
-    return _values(value.get(keys[0]), keys[1:])
+    return _values(value.get(keys[0]), keys[1:]) if isinstance(value, dict) else []
 
 
-def check_services(client: Client, specs: Sequence[Json], reporter: Reporter) -> None:
+def check_services(client: Client, specs: Sequence[api.ServiceSpec], reporter: Reporter) -> None:
     """Let a manager check the specs, and report its warnings. Raises InvalidArgument for an invalid spec."""
-    response = client.post("/pyswarm/services/check", specs)  # daemons of earlier versions send no body
+    path = ApiPath[api.Warnings | None]("/pyswarm/services/check")  # daemons of earlier versions send no body
+    response = client.post(path, specs)
     for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(f"WARNING: {warning}")
 
 
 def send_update(
-    client: Client, current: Json, reporter: Reporter, rollback: bool = False, headers: Mapping[str, str] | None = None
+    client: Client,
+    current: api.Service,
+    reporter: Reporter,
+    rollback: bool = False,
+    headers: Mapping[str, str] | None = None,
 ) -> None:
     """Send an update of the service `current` to the daemon. Report the daemon's warnings.
 
@@ -75,6 +81,8 @@ def send_update(
     query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
     check_known_fields(client, current["Spec"])
     headers = {**(headers or {}), COMPLETE_SPEC_HEADER: "1"}
-    response = client.post(f"/services/{current['ID']}/update", current["Spec"], query, headers)
+    response = client.post(
+        ApiPath[api.Warnings | None](f"/services/{current['ID']}/update"), current["Spec"], query, headers
+    )
     for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(warning)

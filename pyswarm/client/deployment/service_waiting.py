@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed, unless_not_found
@@ -17,6 +17,7 @@ from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import VOLUME, attention, findings_of, labelled
 from pyswarm.client.texts.workloads import schedule_line
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
 
 
 class Wait(Protocol):
@@ -25,10 +26,10 @@ class Wait(Protocol):
     @property
     def converged(self) -> bool: ...
 
-    def report(self, service: Json, status: Json, now: float) -> Report: ...
+    def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report: ...
 
 
-def wait_until_converged(client: Client, before: Json, reference: str, reporter: Reporter) -> None:
+def wait_until_converged(client: Client, before: api.Service | None, reference: str, reporter: Reporter) -> None:
     """Wait until all tasks have the current spec and run stably. For a job, wait until it is done.
 
     `before` is the service before the change. An interrupt stops the wait, not the update. Raises OperationFailed
@@ -42,10 +43,10 @@ def wait_until_converged(client: Client, before: Json, reference: str, reporter:
 
     retried = partial(across_restarts, advice=_hint(reference), warn=reporter.warn)
 
-    def read(name: str) -> Json:
-        return retried(lambda: unless_not_found(client.get, path_to("/services", name)))
+    def read(name: str) -> api.Finding:
+        return retried(lambda: unless_not_found(lambda: client.get(path_to("/services", name))))
 
-    service: Json = retried(lambda: client.get(path_to("/services", reference)))
+    service: api.Service = retried(lambda: client.get(path_to("/services", reference)))
     name, main = service["Spec"]["Name"], main_of(service["Spec"])
     if "Cron" in service:
         report_schedules([service], reporter)
@@ -62,7 +63,7 @@ def wait_until_converged(client: Client, before: Json, reference: str, reporter:
         wait_until_done(client, reference, lambda _: wait, reporter, verifies=True, members=list(others))
 
 
-def report_schedules(services: Iterable[Json], reporter: Reporter) -> None:
+def report_schedules(services: Iterable[api.Service], reporter: Reporter) -> None:
     """Report the next times of the cron jobs among `services`."""
     for service in services:
         if "Cron" in service:
@@ -80,7 +81,7 @@ class _GroupWait(NamedTuple):
     def converged(self) -> bool:
         return all(wait.converged for wait in (self.own, *self.others.values()))
 
-    def report(self, service: Json, status: Json, now: float) -> Report:
+    def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
         reports = {name: wait.report(*_read_service(self.client, name), now) for name, wait in self.others.items()}
         return group_report(self.own.report(service, status, now), reports)
 
@@ -92,7 +93,7 @@ def _hint(reference: str) -> str:
 def wait_until_done(
     client: Client,
     reference: str,
-    begin: Callable[[Json], Wait],
+    begin: Callable[[api.Service], Wait],
     reporter: Reporter,
     verifies: bool = False,
     members: Sequence[str] = (),
@@ -105,13 +106,13 @@ def wait_until_done(
     show = reporter.start_progress()
     wait: Wait | None = None
 
-    def read() -> list[Json]:
+    def read() -> list[api.Finding]:
         found = read_findings(client, reference)
         for name in members:
             found += [{**item, "Message": f"{name}: {item['Message']}"} for item in read_findings(client, name)]
         return [item for item in found if verifies or item["Kind"] == VOLUME]
 
-    def poll() -> tuple[Json, Wait, Report]:
+    def poll() -> tuple[api.Service, Wait, Report]:
         service, status = _read_service(client, reference)
         own, now = wait or begin(service), time.monotonic()
         return service, own, verification.checked(own.report(service, status, now), now)
@@ -132,9 +133,10 @@ def wait_until_done(
             reporter.status(f"Use `pyswarm service ps {reference}` to check progress.")
 
 
-def read_findings(client: Client, service: str) -> list[Json]:
+def read_findings(client: Client, service: str) -> list[api.Finding]:
     """Return the findings about a service; none if it was removed, or if the daemon has an earlier version."""
-    return findings_of(unless_not_found(client.get, path_to("/pyswarm/services", service) + "/findings") or {})
+    path = ApiPath[api.Findings](path_to("/pyswarm/services", service) + "/findings")
+    return findings_of(unless_not_found(lambda: client.get(path)))
 
 
 def _conclude(reference: str, report: Report, verification: Verification, reporter: Reporter) -> None:
@@ -149,12 +151,12 @@ def _conclude(reference: str, report: Report, verification: Verification, report
         reporter.status(line)
 
 
-def _warnings(service: Json) -> list[Line]:
+def _warnings(service: api.Service) -> list[Line]:
     """Return the service's error, such as a port that a node cannot publish. The tasks may run despite the error."""
     return [Line(WARNING, service["Error"])] if service.get("Error") else []
 
 
-def _read_service(client: Client, reference: str) -> tuple[Json, Json]:
+def _read_service(client: Client, reference: str) -> tuple[api.Service, api.ServiceStatus]:
     """Return the service and its status."""
     service = client.get(path_to("/services", reference), {"insertDefaults": False})
     return with_statuses(client, [service])[service["Spec"]["Name"]]

@@ -7,17 +7,19 @@ from posixpath import normpath
 
 from core.settings import ready
 from core.settings.routes import valid_routes
-from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.desired import NOUNS, DesiredStack
+from pyswarm.client.connection import ApiPath, Client, files_path, path_to
+from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.safe_defaults import START_FIRST, obstacle
 from pyswarm.client.lookups import filters_for, network_names, services_by_name
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
+from pyswarm.common.references import NOUNS
 from pyswarm.common.spec_changes import changes, versions
 
 
-def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, Json]) -> list[Json]:
+def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, api.Service]) -> list[api.ServiceSpec]:
     """Return the desired specs that replace the tasks of existing services. The specs' images must be resolved."""
     specs = [spec for spec in desired.services if spec["Name"] in existing and not is_job(spec)]
     networks = network_names(client) if specs else {}
@@ -25,10 +27,10 @@ def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, Json
     compared = cache(lambda item: compare(client, item[0], bodies[item]))
 
     def is_new(item: tuple[str, str], used: str) -> bool:
-        found = compared(item) if item in bodies else {"Same": True}
+        found: api.Comparison = compared(item) if item in bodies else {"Same": True}
         return found["ID"] != used if "ID" in found else not found["Same"]
 
-    def restarts(spec: Json) -> bool:
+    def restarts(spec: api.ServiceSpec) -> bool:
         current = existing[spec["Name"]]["Spec"]
         found = changes(current, spec, networks)
         return any(change.restarts_tasks for change in found) or any(starmap(is_new, versions(current).items()))
@@ -36,26 +38,30 @@ def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, Json
     return list(filter(restarts, specs))
 
 
-def compare(client: Client, noun: str, body: Json) -> Json:
+def compare(client: Client, noun: str, body: api.SecretSpec) -> api.Comparison:
     """Compare the data of `body` with the cluster's secret or config. Daemons of version 0.3.0 return no `ID`."""
-    path = path_to(f"/{noun}s", body["Name"])
-    return client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})
+    path = path_to(files_path(noun), body["Name"])
+    return client.post(ApiPath[api.Comparison](f"/pyswarm{path}/compare"), {"Data": body["Data"]})
 
 
 def warn_of_side_effects(
-    client: Client, desired: DesiredStack, replaced: Sequence[Json], others: Collection[Json], reporter: Reporter
+    client: Client,
+    desired: DesiredStack,
+    replaced: Sequence[api.ServiceSpec],
+    others: Collection[api.ServiceSpec],
+    reporter: Reporter,
 ) -> None:
     """Warn of the outages of the services `replaced`, and of the unnamed volumes of these and of `others`."""
     specs = {spec["Name"]: spec for spec in desired.services}
     checked = [*replaced, *(other for other in others if other not in replaced and not is_job(other))]
     filters = {**filters_for(desired.name), "desired-state": {"running": True}}
-    running: dict[str, list[Json]] = {}
+    running: dict[str, list[api.Task]] = {}
     for task in client.get("/tasks", {"filters": filters}) if checked else ():
         if task["Status"]["State"] == "running":
             running.setdefault(task["ServiceID"], []).append(task)
     services = services_by_name(client, desired.name) if running else {}
     for spec in checked:
-        tasks = running.get(services.get(spec["Name"], {}).get("ID"), [])
+        tasks = running.get(services[spec["Name"]]["ID"], []) if spec["Name"] in services else []
         if tasks and spec in replaced and (text := outage(spec, specs, tasks)):
             reporter.warn(text)
         # A sidecar may have the volumes of its main task.
@@ -66,7 +72,7 @@ def warn_of_side_effects(
             )
 
 
-def outage(spec: Json, specs: Mapping[str, Json], tasks: Sequence[Json]) -> str:
+def outage(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec], tasks: Sequence[api.Task]) -> str:
     """Return why clients notice the replacement of the running `tasks`, and what avoids it; empty if they do not."""
     ports, update = ready.valid_settings(spec["Labels"]).ports, spec.get("UpdateConfig") or {}
     if ports is None or update.get("Order") == START_FIRST:
@@ -85,10 +91,11 @@ def outage(spec: Json, specs: Mapping[str, Json], tasks: Sequence[Json]) -> str:
     return f"! {subject}: {reason or 'its `update_config` has the order stop-first'}"
 
 
-def _unnamed_volumes(spec: Json, task: Json) -> list[str]:
+def _unnamed_volumes(spec: api.ServiceSpec, task: api.Task) -> list[str]:
     """Return the paths of the volumes that the task's image declares, and at which `spec` mounts nothing."""
     container = spec["TaskTemplate"]["ContainerSpec"]
     mounted = [mount["Target"] for mount in container.get("Mounts") or ()]
-    mounted += [text.partition(":")[0] for text in (container.get("RunOptions") or {}).get("Tmpfs") or ()]
+    if isinstance(tmpfs := (container.get("RunOptions") or {}).get("Tmpfs"), list):
+        mounted += [str(text).partition(":")[0] for text in tmpfs]
     declared = task["Status"].get("ContainerStatus", {}).get("ImageVolumes", ())
     return sorted(set(map(normpath, declared)) - set(map(normpath, mounted)))

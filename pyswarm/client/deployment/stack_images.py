@@ -4,11 +4,12 @@ from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pyswarm.client.compose.names import IMAGE
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.images import is_never_pulled, pin_image
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.registry_auth import headers_to_store
+from pyswarm.common import api
 
 Headers = Mapping[str, str]
 
@@ -17,8 +18,8 @@ _LOOKUPS_AT_ONCE = 25
 
 def prepare_services(
     client: Client,
-    services: Sequence[Json],
-    existing: Mapping[str, Json],
+    services: Sequence[api.ServiceSpec],
+    existing: Mapping[str, api.Service],
     built: Collection[str],
     options: DeployOptions,
     reporter: Reporter,
@@ -33,19 +34,19 @@ def prepare_services(
     a warning. Services then keep the old digest if their image's name has not changed.
     """
 
-    def keep(service: Json) -> bool:
+    def keep(service: api.ServiceSpec) -> bool:
         known = existing.get(service["Name"])
         return known is not None and _keep_pinned_image(known["Spec"], service)
 
-    def read(image: str) -> tuple[Json, str]:
-        template: Json = {"ContainerSpec": {"Image": image}}
+    def read(image: str) -> tuple[api.TaskSpec, str]:
+        template: api.TaskSpec = {"ContainerSpec": {"Image": image}}
         return template, pin_image(client, template, headers[image])
 
     pulling = [service for service in services if service["Name"] not in built]
     images = {image_of(service) for service in pulling}
     headers = {image: registry_headers(client, image, options.with_registry_auth, reporter) for image in images}
     by_service = {service["Name"]: headers.get(image_of(service), {}) for service in services}
-    users: dict[str, list[Json]] = {}
+    users: dict[str, list[api.ServiceSpec]] = {}
     mode = options.resolve_image
     for service in pulling:
         if is_never_pulled(service["TaskTemplate"]):
@@ -72,11 +73,11 @@ def registry_headers(client: Client, image: str, with_registry_auth: bool, repor
     return headers_to_store(client, image, reporter.warn_once) if with_registry_auth else {}
 
 
-def image_of(service: Json) -> str:
-    return str(service["TaskTemplate"]["ContainerSpec"]["Image"])
+def image_of(service: api.ServiceSpec) -> str:
+    return service["TaskTemplate"]["ContainerSpec"]["Image"]
 
 
-def _keep_pinned_image(current: Json, desired: Json) -> bool:
+def _keep_pinned_image(current: api.ServiceSpec, desired: api.ServiceSpec) -> bool:
     """If the image's name has not changed, copy the image's digest and platforms to `desired`, and return True."""
     if (current.get("Labels") or {}).get(IMAGE) != desired["Labels"][IMAGE]:
         return False

@@ -2,10 +2,12 @@
 
 from collections.abc import Sequence
 
-from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
+from pyswarm.client.connection import ApiPath, Client, files_path, path_to
+from pyswarm.client.deployment.desired import DesiredStack, add_ids
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.lookups import objects_of
+from pyswarm.common import api
+from pyswarm.common.references import NOUNS
 
 
 def create_objects(client: Client, desired: DesiredStack, reporter: Reporter) -> None:
@@ -24,20 +26,20 @@ def _create_networks(client: Client, desired: DesiredStack, reporter: Reporter) 
             client.post("/networks/create", network)
 
 
-def _write_files(client: Client, noun: str, bodies: Sequence[Json], reporter: Reporter) -> dict[str, str]:
+def _write_files(client: Client, noun: str, bodies: Sequence[api.SecretSpec], reporter: Reporter) -> dict[str, str]:
     """Create the secrets or configs, or new versions of them if their data has changed.
 
     The services keep the old versions. Return the IDs of all secrets or configs in the cluster, by name.
     """
-    ids = {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")}
+    ids = {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun))}
     for body in bodies:
         name = body["Name"]
         if name not in ids:
             reporter.info(f"Creating {noun} {name}")
-            ids[name] = client.post(f"/{noun}s/create", body)["ID"]
+            ids[name] = client.post(ApiPath[api.Created](f"/{noun}s/create"), body)["ID"]
             continue
         before, new = ids[name], {"Data": body["Data"], "KeepServices": True}
-        ids[name] = client.post(f"/pyswarm{path_to(f'/{noun}s', name)}/versions", new)["ID"]
+        ids[name] = client.post(ApiPath[api.Created](f"/pyswarm{path_to(files_path(noun), name)}/versions"), new)["ID"]
         if ids[name] != before:
             reporter.info(f"Updating {noun} {name}")
     return ids

@@ -20,6 +20,7 @@ from pyswarm.client.progress.stack import ServiceProgress, report_of, warnings_o
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import VOLUME, attention, labelled
+from pyswarm.common import api
 
 
 def wait_for_services(
@@ -84,7 +85,7 @@ def not_up(stack: str, limit: int | None) -> str:
 
 def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporter) -> None:
     """Report the findings about services that have come up, and the URLs of their routes."""
-    remarks = {
+    remarks: dict[str, api.Finding] = {
         message: {**item, "Message": message}
         for service in services
         for item in service.verification.remarks

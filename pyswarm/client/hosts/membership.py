@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from ipaddress import ip_address
 
 from core.errors import FailedPrecondition
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.hosts.facts import SURVEY, Facts, parse_facts, system_packages
@@ -14,6 +14,7 @@ from pyswarm.client.hosts.install import Report, install, require_package
 from pyswarm.client.hosts.shell import RootShell
 from pyswarm.client.lookups import manager_address
 from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.common import api
 from pyswarm.common.socket_path import SOCKET_GROUP
 
 _READY_TIMEOUT = 120.0
@@ -79,7 +80,7 @@ class NewNode:
         self._report(f"joining as a {role}")
         token = client.get("/swarm")["JoinTokens"][role.capitalize()]
         self._shell.output(*self._shell.pyswarm("join", "--token", "-", *flags, manager), input=f"{token}\n".encode())
-        self._wait_until_ready(client, self._swarm()["NodeID"], role)
+        self._wait_until_ready(client, (self._swarm() or {})["NodeID"], role)
 
     def let_user_open_socket(self) -> bool:
         """Add the login's user to the socket's group if necessary. Return whether the user can now open the socket."""
@@ -99,7 +100,7 @@ class NewNode:
     def unlock_key_text(self) -> str:
         return self._shell.output(*self._shell.pyswarm("unlock-key"))
 
-    def _survey(self) -> tuple[Facts, Json]:
+    def _survey(self) -> tuple[Facts, api.SwarmInfo | None]:
         """Return the host's facts, and its membership as in GET /info, or None if it is in no cluster.
 
         Raises FailedPrecondition if the membership is unknown, or if pyswarm cannot be installed.
@@ -121,16 +122,17 @@ class NewNode:
             raise self._refusal(error.message) from None
         return facts, None
 
-    def _swarm(self) -> Json:
+    def _swarm(self) -> api.SwarmInfo | None:
         """Return the membership as in GET /info, or None if the daemon does not respond."""
-        found = _objects(self._shell.run(*self._shell.pyswarm("info", "--format", "json")).stdout)
+        done = self._shell.run(*self._shell.pyswarm("info", "--format", "json"))
+        found: list[api.Info] = list(map(json.loads, _json_lines(done.stdout)))
         return found[0]["Swarm"] if found else None
 
-    def _own_node(self, client: Client, swarm: Json, role: str) -> Json:
+    def _own_node(self, client: Client, swarm: api.SwarmInfo | None, role: str) -> api.Node | None:
         """Return the host's node in `client`'s cluster, or None. Refuse a host of another cluster or role."""
         if swarm is None:
             return None
-        node = unless_not_found(client.get, path_to("/nodes", swarm["NodeID"])) if swarm["NodeID"] else None
+        node = unless_not_found(lambda: client.get(path_to("/nodes", swarm["NodeID"]))) if swarm["NodeID"] else None
         if node is None:
             raise self._refusal(f"it belongs to another cluster, or was removed from this one. {self._how_to_leave}")
         if node["Spec"]["Role"] != role:
@@ -145,7 +147,7 @@ class NewNode:
         port = ("--data-path-port", str(data_path_port)) if data_path_port else ()
         executor = ("--executor", self._executor) if self._executor else ()
         done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *executor, *port, *peer))
-        findings = _objects(done.stdout)
+        findings: list[dict[str, str]] = list(map(json.loads, _json_lines(done.stdout)))
         for finding in findings:
             if finding["Status"] == "warning":
                 self._report(f"WARNING: {finding['Details']}")
@@ -199,6 +201,6 @@ def hides_public_address(advertised: str, ssh_client: str) -> bool:
         return False
 
 
-def _objects(output: str) -> list[Json]:
+def _json_lines(output: str) -> list[str]:
     """Return the JSON objects in the lines of `output`. A user's shell may print other lines at its start."""
-    return [json.loads(line) for line in output.splitlines() if line.startswith('{"')]
+    return [line for line in output.splitlines() if line.startswith('{"')]

@@ -11,10 +11,11 @@ from typing import NamedTuple, Protocol
 from core.docker.oci import Descriptor, architecture_name
 from core.errors import FailedPrecondition, Unavailable
 from core.executors import DOCKER, executor_of
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.images.inputs import Inputs, read_small_file
 from pyswarm.client.images.local import send_local_image
 from pyswarm.client.images.upload import Progress, send_missing, stored_sizes
+from pyswarm.common import api
 from pyswarm.common.builds.docker import Docker, Output
 from pyswarm.common.builds.recipe import Recipe
 
@@ -79,7 +80,7 @@ class NodeBuilder:
         return executor_of(self._info) == DOCKER
 
     @cached_property
-    def _info(self) -> Json:
+    def _info(self) -> api.Info:
         return self._client.get("/info")
 
     def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None, output: Output) -> Built:
@@ -99,7 +100,8 @@ class NodeBuilder:
             "Tags": inputs.tags,
             "Known": None if known is None else list(known),
         }
-        for message in map(json.loads, _lines(self._client.stream(BUILDS, body=body))):
+        messages: Iterator[api.BuildMessage] = map(json.loads, _lines(self._client.stream(BUILDS, body=body)))
+        for message in messages:
             if "Error" in message:
                 raise FailedPrecondition(message["Error"])
             if "ID" in message:

@@ -10,12 +10,13 @@ from typing import Protocol
 
 from core.docker.oci import Descriptor, architecture_name
 from core.errors import FailedPrecondition, PyswarmError
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.images.builders import Builder, Built, ClientBuilder, NodeBuilder
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.local import ENGINE_ID, digests_by_engine_id, joined
 from pyswarm.client.images.upload import IMAGES, Progress, send_blobs
 from pyswarm.client.progress.report import Line
+from pyswarm.common import api
 from pyswarm.common.builds.docker import Output
 
 INPUTS = "pyswarm.build-inputs"
@@ -48,11 +49,11 @@ class Building:
         self._choice = choice
         self._flags = flags
         self._reporter = reporter
-        self._stored: list[Json] = client.get(IMAGES)
+        self._stored: list[api.Image] = client.get(IMAGES)
         self._in_engine: dict[tuple[Builder, Inputs], str] = {}
         """The platform of the last image that a builder has made from the inputs."""
 
-    def stored_builds(self, inputs: Inputs) -> list[Json]:
+    def stored_builds(self, inputs: Inputs) -> list[api.Image]:
         """Return the usable images that were built from the same inputs, newest first."""
         return [
             image
@@ -146,7 +147,7 @@ def _with_engine(node: NodeBuilder) -> NodeBuilder:
     return node
 
 
-def node_architectures(nodes: Iterable[Json]) -> list[str]:
+def node_architectures(nodes: Iterable[api.Node]) -> list[str]:
     """Return the nodes' architectures: first the one that most active nodes have."""
     counts = Counter[str]()
     for node in nodes:

@@ -8,10 +8,11 @@ from pathlib import Path
 from core.docker.images import DEFAULT_TAG, DOCKER_HUB, check_name, registry_of
 from core.docker.oci import Descriptor, digest_of, index_of
 from core.errors import FailedPrecondition, InvalidArgument
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.formatting import short_image_name
 from pyswarm.client.images.upload import IMAGES, Progress, check_daemon, send_blobs, store_image
 from pyswarm.client.progress.report import Line
+from pyswarm.common import api
 from pyswarm.common.builds.docker import Docker
 from pyswarm.common.builds.push_endpoint import StoredSize
 
@@ -29,7 +30,7 @@ def name_in_cluster(image: str) -> tuple[str, str]:
     return name, tag or DEFAULT_TAG
 
 
-def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, progress: Progress) -> Json:
+def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, progress: Progress) -> api.Image:
     """Store the engine's `image` under `name` and `tag`. Return the stored image."""
     check_daemon(client)
     try:
@@ -64,7 +65,7 @@ def joined(manifests: Sequence[Descriptor]) -> tuple[str, Mapping[str, bytes]]:
     return digest_of(index), {digest_of(index): index}
 
 
-def digests_by_engine_id(stored: Sequence[Json]) -> dict[str, str]:
+def digests_by_engine_id(stored: Sequence[api.Image]) -> dict[str, str]:
     """Return the digests of the stored images that need not be read from an engine again."""
     return {
         image["Labels"][ENGINE_ID]: image["Digest"]

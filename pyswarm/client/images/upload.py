@@ -8,11 +8,12 @@ from pathlib import Path
 from core.docker.images import SINCE
 from core.errors import FailedPrecondition
 from core.units import format_size
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.progress.report import Line
+from pyswarm.common import api
 from pyswarm.common.builds.push_endpoint import StoredSize
 
-IMAGES = "/pyswarm/images"
+IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
 BLOBS = "/pyswarm/blobs"
 _SIZES_SINCE = 6
 _CHUNK = 1 << 20
@@ -41,20 +42,24 @@ def store_image(
     progress: Progress,
     tag: str = "",
     labels: Mapping[str, str] | None = None,
-) -> Json:
+) -> api.Image:
     """Send the missing `blobs`, and store the image whose manifest or index has the digest `manifest`.
 
     Return the stored image, once it has two copies (one in a cluster of one node).
     """
     send_blobs(client, blobs, name, progress)
-    return client.post(IMAGES, {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}})
+    return client.post(
+        ApiPath[api.Image](IMAGES), {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}}
+    )
 
 
 def stored_sizes(client: Client) -> StoredSize | None:
     """Return a function that asks the daemon for a blob's size; None if the daemon is too old for that."""
     if client.feature_level() < _SIZES_SINCE:
         return None
-    return lambda digest: client.post(f"{BLOBS}/missing", {"Digests": [digest]})["Sizes"].get(digest)
+    return lambda digest: client.post(ApiPath[api.MissingBlobs](f"{BLOBS}/missing"), {"Digests": [digest]})[
+        "Sizes"
+    ].get(digest)
 
 
 def send_blobs(client: Client, blobs: Blobs, label: str, progress: Progress) -> None:
@@ -73,7 +78,7 @@ def send_missing(
 ) -> None:
     """Send the blobs that are missing at the API's path `store`. `sizes` and `read` take a blob's digest."""
     check_daemon(client)
-    missing = client.post(f"{store}/missing", {"Digests": list(sizes)})["Missing"]
+    missing = client.post(ApiPath[api.MissingBlobs](f"{store}/missing"), {"Digests": list(sizes)})["Missing"]
     sent, total = 0, sum(sizes[digest] for digest in missing)
     share = f"{format_size(total)} of {format_size(sum(sizes.values()))}"
 

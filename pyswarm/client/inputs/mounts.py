@@ -2,12 +2,13 @@
 
 import os
 import re
-from typing import Any
+from collections.abc import Mapping
 
 from core.errors import InvalidArgument
 from core.units import parse_size
-from pyswarm.client.connection import Json
 from pyswarm.client.inputs.fields import fields, parse_bool
+from pyswarm.common import api
+from pyswarm.common.json_objects import with_named_fields
 
 _NAMES = {
     "type": "Type",
@@ -38,12 +39,12 @@ _TYPES = ("bind", "volume", "tmpfs")
 _EXAMPLE = "write it like type=bind,source=/on/node,target=/in/container"
 
 
-def parse_mount(text: str) -> Json:
+def parse_mount(text: str) -> api.Mount:
     """Parse a mount such as `type=bind,source=/a,target=/b,readonly`. The default type is `volume`.
 
     A source that begins with a dot is relative to the working directory. Raises InvalidArgument.
     """
-    mount: dict[str, Json] = {"Type": "volume"}
+    mount: api.Mount = {"Type": "volume"}
     for key, value in fields(text):
         if key not in _NAMES:
             raise InvalidArgument(f"unknown key {key!r}; valid keys: {', '.join(_NAMES)}")
@@ -60,19 +61,20 @@ def parse_mount(text: str) -> Json:
     return mount
 
 
-def _put(mount: dict[str, Any], key: str, text: str) -> None:
+def _put(mount: Mapping[str, object], key: str, text: str) -> None:
     """Write the value of `key` to its field in `mount`, and create missing sections, such as `BindOptions`."""
     *sections, name = _NAMES[key].split(".")
+    part = with_named_fields(mount)
     for section in sections:
-        mount = mount.setdefault(section, {})
+        part = part.setdefault(section, {})
     if key in _MAPS:
         label, _, value = text.partition("=")
-        mount.setdefault(name, {})[label] = value
+        part.setdefault(name, {})[label] = value
     else:
-        mount[name] = _value(key, text)
+        part[name] = _value(key, text)
 
 
-def _value(key: str, text: str) -> Json:
+def _value(key: str, text: str) -> object:
     if key in _FLAGS:
         return parse_bool(text or "true", f"for {key}")
     if key == "tmpfs-size":
@@ -92,7 +94,7 @@ def _value(key: str, text: str) -> Json:
     return text
 
 
-def named_volumes(spec: Json) -> list[Json]:
+def named_volumes(spec: api.ServiceSpec) -> list[api.Mount]:
     """Return the mounts of named volumes in a service's spec."""
     mounts = spec.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Mounts") or ()
     return [mount for mount in mounts if mount.get("Type") == "volume" and mount.get("Source")]

@@ -4,8 +4,8 @@ import re
 
 from core.errors import InvalidArgument
 from core.host_addresses import parse_host_address
-from pyswarm.client.connection import Json
 from pyswarm.client.inputs.fields import fields
+from pyswarm.common import api
 
 _EXAMPLE = "write it like 8080:80 or published=8080,target=80"
 _PROTOCOLS = ("tcp", "udp", "sctp")
@@ -13,7 +13,7 @@ _KEYS = ("protocol", "mode", "published", "target", "host_ip")
 _MODES = ("ingress", "host")
 
 
-def parse_publish(text: str) -> list[Json]:
+def parse_publish(text: str) -> list[api.Port]:
     """Parse ports such as `8080:80`, `80`, `8000-8002:80-82/tcp` or `published=8080,target=80,protocol=tcp,mode=host`.
 
     `127.0.0.1:8080:80`, `[::1]::80` and `host_ip=127.0.0.1,target=80` have a host address. Raises InvalidArgument.
@@ -26,7 +26,7 @@ def parse_publish(text: str) -> list[Json]:
     return [_on_address(port, address) for port in _short(f"{published}:{target}")]
 
 
-def _short(text: str) -> list[Json]:
+def _short(text: str) -> list[api.Port]:
     body, _, protocol = text.partition("/")
     published, _, target = body.rpartition(":")
     targets = _range(target)
@@ -42,7 +42,7 @@ def _short(text: str) -> list[Json]:
     return [_port(target, published, protocol.lower() or "tcp", "ingress") for target, published in pairs]
 
 
-def _long(text: str) -> Json:
+def _long(text: str) -> api.Port:
     given = {"protocol": "tcp", "mode": "ingress", "published": "0", "target": ""}
     for key, value in fields(text.lower()):
         if key not in _KEYS:
@@ -55,18 +55,18 @@ def _long(text: str) -> Json:
     return _on_address(port, given["host_ip"]) if "host_ip" in given else port
 
 
-def _on_address(port: Json, address: str) -> Json:
+def _on_address(port: api.Port, address: str) -> api.Port:
     if not address:  # probably an unset variable, which must not open the port on all addresses
         raise InvalidArgument("the host address is empty: write it like 127.0.0.1:8080:80, or leave it out")
     return {**port, "HostIP": parse_host_address(address)}
 
 
-def _port(target: int, published: int, protocol: str, mode: str) -> Json:
+def _port(target: int, published: int, protocol: str, mode: str) -> api.Port:
     if protocol not in _PROTOCOLS:
         raise InvalidArgument(f"invalid protocol {protocol!r}: write {', '.join(_PROTOCOLS)}")
     if mode not in _MODES:
         raise InvalidArgument(f"invalid publish mode {mode!r}: write {' or '.join(_MODES)}")
-    port = {"Protocol": protocol, "TargetPort": target, "PublishMode": mode}
+    port: api.Port = {"Protocol": protocol, "TargetPort": target, "PublishMode": mode}
     return {**port, "PublishedPort": published} if published else port
 
 

@@ -1,16 +1,18 @@
 """Connects to Swarm and to pyswarm, and reads their objects."""
 
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from core.errors import FailedPrecondition
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.errors import CannotConnect
 from pyswarm.client.lookups import name_of
 from pyswarm.client.migration.state import ClusterState, State, labels_of
 from pyswarm.client.unix_http import UnixConnection
+from pyswarm.common import api
 
 SINCE = 5
 """The first feature level (core.levels) whose daemons work beside Swarm."""
+Item = TypeVar("Item", api.Service, api.Secret, api.Network)
 READER_LABEL = "pyswarm.secret-reader"
 """Marks the service in Swarm through which secrets are read. It is no part of the state."""
 
@@ -69,7 +71,12 @@ def read_state(clusters: Clusters) -> State:
     return State(_read(clusters.swarm, swarm), _read(clusters.own, own))
 
 
-def _require_manager(membership: Json, cluster: str, program: str, advice: str) -> None:
+def swarm_containers_path(node: api.Node) -> ApiPath[list[api.SwarmContainer]]:
+    """Return the path that lists Swarm's containers on a node of pyswarm."""
+    return ApiPath(f"/pyswarm/nodes/{node['ID']}/docker-swarm-containers")
+
+
+def _require_manager(membership: api.SwarmInfo, cluster: str, program: str, advice: str) -> None:
     if membership["LocalNodeState"] == "inactive":
         raise FailedPrecondition(f"this machine is not part of {cluster}: {advice}")
     if membership["LocalNodeState"] == "locked":
@@ -81,19 +88,19 @@ def _require_manager(membership: Json, cluster: str, program: str, advice: str) 
         )
 
 
-def _read(client: Client, membership: Json) -> ClusterState:
-    def by_name(items: list[Json]) -> dict[str, Json]:
+def _read(client: Client, membership: api.SwarmInfo) -> ClusterState:
+    def by_name(items: list[Item]) -> dict[str, Item]:
         return {name_of(item): item for item in sorted(items, key=name_of)}
 
     services = [item for item in client.get("/services") if READER_LABEL not in labels_of(item)]
     networks = [item for item in client.get("/networks") if item["Scope"] == "swarm"]
-    networks += [client.get(f"/networks/{name}", {"scope": "swarm"}) for name in ("bridge", "host")]
+    networks += [client.get(path_to("/networks", name), {"scope": "swarm"}) for name in ("bridge", "host")]
     return ClusterState(
         membership["NodeID"],
         client.get("/nodes"),
         by_name(networks),
-        by_name(client.get("/secrets")),
-        by_name(client.get("/configs")),
+        by_name(client.get(files_path("secret"))),
+        by_name(client.get(files_path("config"))),
         by_name(services),
         client.get("/tasks"),
         membership.get("Cluster"),

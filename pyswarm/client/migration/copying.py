@@ -4,14 +4,14 @@ import base64
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.deployment.stack_images import image_of, registry_headers
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.migration.clusters import Clusters, read_state
-from pyswarm.client.migration.copies import NOUNS, SOURCE_LABEL, files_of, network_body, origin, translated
+from pyswarm.client.migration.copies import SOURCE_LABEL, files_of, network_body, origin, translated
 from pyswarm.client.migration.nodes import hostname, matching_nodes
 from pyswarm.client.migration.notes import notes, of_other_runtimes
 from pyswarm.client.migration.secret_reader import read_secrets, remove_readers
@@ -19,6 +19,8 @@ from pyswarm.client.migration.state import Phase, State, labels_of
 from pyswarm.client.migration.steps import Action, Key, Step, copy_steps, lines_of, node_spec
 from pyswarm.client.registry_auth import auth_headers
 from pyswarm.client.stopping import stopped
+from pyswarm.common import api
+from pyswarm.common.references import NOUNS
 from pyswarm.common.spec_changes import changes
 
 _AT_ONCE = 8
@@ -110,7 +112,7 @@ def _make(
 ) -> None:
     if step.noun == "node":
         swarm_node = next(node for node in state.swarm.nodes if node["ID"] == step.name)
-        node = client.get(f"/nodes/{matching_nodes(state)[step.name]['ID']}")
+        node = client.get(path_to("/nodes", matching_nodes(state)[step.name]["ID"]))
         client.post(f"/nodes/{node['ID']}/update", node_spec(state, swarm_node, node), _version(node))
     elif step.noun == "network":
         client.post("/networks/create", network_body(state.swarm.networks[step.name]))
@@ -127,19 +129,19 @@ def _make(
             send_update(client, {**state.own.services[step.name], "Spec": spec}, reporter, headers=headers)
 
 
-def _version(item: Json) -> dict[str, int]:
+def _version(item: api.Meta) -> dict[str, int]:
     return {"version": item["Version"]["Index"]}
 
 
-def _copy_file(client: Client, step: Step, item: Json, data: str) -> None:
+def _copy_file(client: Client, step: Step, item: api.Secret, data: str) -> None:
     """Copy Swarm's secret or config `item`, whose data is `data` in base64."""
-    labels, path = {**labels_of(item), SOURCE_LABEL: item["ID"]}, path_to(f"/{step.noun}s", step.name)
+    labels, path = {**labels_of(item), SOURCE_LABEL: item["ID"]}, path_to(files_path(step.noun), step.name)
     if step.action is Action.CREATE:
         client.post(f"/{step.noun}s/create", {**item["Spec"], "Labels": labels, "Data": data})
         return
     if step.action is Action.UPDATE:
         client.post(f"/pyswarm{path}/versions", {"Data": data, "KeepServices": True})
-    elif not client.post(f"/pyswarm{path}/compare", {"Data": data})["Same"]:
+    elif not client.post(ApiPath[api.Comparison](f"/pyswarm{path}/compare"), {"Data": data})["Same"]:
         raise OperationFailed(
             f"pyswarm's {step.noun} of this name has other data. Remove it with `pyswarm {step.noun} rm {step.name}`, "
             f"or keep it with `pyswarm {step.noun} update --label-add {SOURCE_LABEL}={item['ID']} {step.name}`"

@@ -3,10 +3,10 @@
 from functools import partial
 
 from core.errors import Unavailable
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found
-from pyswarm.client.migration.clusters import Clusters, read_state
+from pyswarm.client.migration.clusters import Clusters, read_state, swarm_containers_path
 from pyswarm.client.migration.copying import plan_copy
 from pyswarm.client.migration.leftovers import consequences, obstacles, reachable_nodes, stopping_services
 from pyswarm.client.migration.nodes import hostname, is_ready
@@ -24,7 +24,7 @@ def check_finish(clusters: Clusters) -> list[str]:
     containers = [
         container
         for node in reachable_nodes(state).values()
-        for container in clusters.own.get(f"/pyswarm/nodes/{node['ID']}/docker-swarm-containers")
+        for container in clusters.own.get(swarm_containers_path(node))
     ]
     if found := [*obstacles(state, steps, attachments), *stopping_services(state, containers)]:
         raise OperationFailed("\n".join([*found, "Swarm is still needed, so nothing was changed."]))
@@ -61,7 +61,7 @@ def end_swarm(clusters: Clusters, reporter: Reporter) -> None:
 def _demote(engine: Client, node_id: str) -> None:
     """Make a manager a worker. Raises Unavailable until it has left Swarm's Raft log."""
     try:
-        node = engine.get(f"/nodes/{node_id}")
+        node = engine.get(path_to("/nodes", node_id))
         if node["Spec"]["Role"] == "manager":
             spec = {**node["Spec"], "Role": "worker"}
             engine.post(f"/nodes/{node_id}/update", spec, {"version": node["Version"]["Index"]})

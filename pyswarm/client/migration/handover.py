@@ -13,9 +13,10 @@ from pyswarm.client.migration import pins
 from pyswarm.client.migration.copies import is_outdated
 from pyswarm.client.migration.mounts import data_of, mounts_engine_socket, written_by
 from pyswarm.client.migration.nodes import hostname, hostnames, is_ready, matching_nodes
-from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
+from pyswarm.client.migration.state import ClusterState, Phase, State, labels_of, stack_of
 from pyswarm.client.migration.tasks import is_live, replicas_of, running_tasks, wanted_count
 from pyswarm.client.stopping import is_job, is_stopped, resumed
+from pyswarm.common import api
 
 _NODE_NETWORKS = ("host", "bridge")
 
@@ -83,16 +84,16 @@ def is_active(cluster: ClusterState, name: str) -> bool:
     return name in cluster.services and not is_stopped(cluster.services[name]["Spec"])
 
 
-def stops_first(spec: Json) -> bool:
+def stops_first(spec: api.ServiceSpec) -> bool:
     """Return whether the service must stop in the source before it starts, with this spec, in the target."""
     return bool(written_by(spec)) or mounts_engine_socket(spec) or has_host_ports(spec)
 
 
-def has_host_ports(spec: Json) -> bool:
+def has_host_ports(spec: api.ServiceSpec) -> bool:
     return any(port.get("PublishMode") == "host" for port in ports_of(spec))
 
 
-def ports_of(spec: Json) -> list[Json]:
+def ports_of(spec: api.ServiceSpec) -> list[api.Port]:
     return (spec.get("EndpointSpec") or {}).get("Ports") or []
 
 
@@ -160,7 +161,7 @@ def _step(state: State, direction: Direction, name: str, is_chosen: bool) -> Ste
 def _require_reachable(cluster: ClusterState, title: str, name: str) -> None:
     down = {node["ID"]: hostname(node) for node in cluster.nodes if not is_ready(node)}
     for task in filter(is_live, cluster.tasks_of(name) if name in cluster.services else ()):
-        if host := down.get(task.get("NodeID")):
+        if host := down.get(task.get("NodeID", "")):
             raise FailedPrecondition(
                 f"{name} may still run on {host}, which is down in {title}: start that node. If it is off for good, "
                 f"remove it with `{'docker' if title == MOVE.source else 'pyswarm'} node rm {host}`"
@@ -172,7 +173,7 @@ def _require_watched(state: State, name: str) -> None:
     watched = {swarm_id for swarm_id, node in matching_nodes(state).items() if is_ready(node)}
     others = {node["ID"]: hostname(node) for node in state.swarm.nodes if node["ID"] not in watched}
     for task in filter(is_live, state.swarm.tasks_of(name)):
-        if host := others.get(task.get("NodeID")):
+        if host := others.get(task.get("NodeID", "")):
             raise FailedPrecondition(
                 f"Swarm runs {name} on {host}, which is not a ready node of pyswarm: run `pyswarm join` there, or "
                 "start its daemon"

@@ -3,17 +3,18 @@
 from collections.abc import Iterator, Sequence
 
 from pyswarm.client.migration.nodes import hostname, hostnames, is_ready, matching_nodes
-from pyswarm.client.migration.state import Json, Phase, State, stack_of
+from pyswarm.client.migration.state import Phase, State, stack_of
 from pyswarm.client.migration.steps import Step
 from pyswarm.client.migration.tasks import is_live
+from pyswarm.common import api
 
 
-def reachable_nodes(state: State) -> dict[str, Json]:
+def reachable_nodes(state: State) -> dict[str, api.Node]:
     """Return pyswarm's node for each node of Swarm that pyswarm can tell to leave. The keys are Swarm's ids."""
     return {key: node for key, node in matching_nodes(state).items() if is_ready(node)}
 
 
-def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[Json]) -> Iterator[str]:
+def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[api.Task]) -> Iterator[str]:
     """Yield each reason to keep Swarm, with what to do.
 
     `steps` are those that `migrate copy` would make. `attachments` are Swarm's tasks for containers without a service.
@@ -21,7 +22,7 @@ def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[Json]) 
     hosts = hostnames(state.swarm)
     ready = {node["ID"] for node in state.swarm.nodes if is_ready(node)}
 
-    def needs_swarm(task: Json) -> bool:
+    def needs_swarm(task: api.Task) -> bool:
         is_wanted = task["DesiredState"] not in ("shutdown", "remove")
         return is_live(task) and (is_wanted or task.get("NodeID") in ready)
 
@@ -35,8 +36,9 @@ def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[Json]) 
                 f"`docker service rm {name}`"
             )
     for task in filter(needs_swarm, attachments):
+        container = task["Spec"]["NetworkAttachmentSpec"]["ContainerID"][:12]
         yield (
-            f"container {task['Spec']['NetworkAttachmentSpec']['ContainerID'][:12]} on {hosts.get(task.get('NodeID'))} "
+            f"container {container} on {hosts.get(task.get('NodeID', ''))} "
             "uses a network of Swarm: create it again through pyswarm's socket, or stop it"
         )
     for step in steps:
@@ -49,7 +51,7 @@ def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[Json]) 
         yield f"node {name} is not a ready node of pyswarm: run `pyswarm join` there, or start its daemon"
 
 
-def stopping_services(state: State, containers: Sequence[Json]) -> Iterator[str]:
+def stopping_services(state: State, containers: Sequence[api.SwarmContainer]) -> Iterator[str]:
     """Yield a reason to keep Swarm for each service with a running container whose task Swarm has already deleted.
 
     `containers` are Swarm's, as pyswarm's nodes report them. A leave would kill a database that is still stopping.

@@ -1,13 +1,12 @@
 """Finds the data that a service mounts, and whether that data is tied to a node."""
 
 import re
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from core.settings.paths import is_data
 from core.settings.socket_mounts import is_engine_socket, normal_path
 from core.settings.volumes import PLACEMENT, Policy, options_digest
-
-Json = Any
+from pyswarm.common import api
 
 _SLOT, _SERVICE = (re.compile(rf"\{{\{{\s*\.{field}\s*\}}\}}") for field in (r"Task\.Slot", r"Service\.Name"))
 _NETWORK_FILESYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs")
@@ -31,7 +30,7 @@ class Data(NamedTuple):
         return _SLOT.sub(str(slot), self.source)
 
 
-def data_of(spec: Json) -> list[Data]:
+def data_of(spec: api.ServiceSpec) -> list[Data]:
     """Return the service's named volumes, and the paths with data to which it writes."""
     found = []
     for mount in _mounts(spec):
@@ -43,19 +42,19 @@ def data_of(spec: Json) -> list[Data]:
     return found
 
 
-def written_by(spec: Json) -> set[str]:
+def written_by(spec: api.ServiceSpec) -> set[str]:
     return {data.source for data in data_of(spec) if data.is_written}
 
 
-def mounts_engine_socket(spec: Json) -> bool:
+def mounts_engine_socket(spec: api.ServiceSpec) -> bool:
     return any(is_engine_socket(mount.get("Source", "")) for mount in _mounts(spec) if mount.get("Type") != "volume")
 
 
-def _mounts(spec: Json) -> list[Json]:
+def _mounts(spec: api.ServiceSpec) -> list[api.Mount]:
     return spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or []
 
 
-def _volume(source: str, is_written: bool, options: Json) -> Data:
+def _volume(source: str, is_written: bool, options: api.VolumeOptions) -> Data:
     driver = options.get("DriverConfig") or {}
     settings = driver.get("Options") or {}
     is_plain = not options_digest(driver.get("Name", ""), settings) and "{{" not in _SLOT.sub("", source)

@@ -14,14 +14,14 @@ from core.errors import FailedPrecondition, PyswarmError
 from core.settings import port_handover
 from core.settings.volumes import PLACEMENT, Policy
 from core.units import format_duration
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found
 from pyswarm.client.lookups import name_of
 from pyswarm.client.migration import handover, specs
-from pyswarm.client.migration.clusters import Clusters, read_state
+from pyswarm.client.migration.clusters import Clusters, read_state, swarm_containers_path
 from pyswarm.client.migration.copies import origin
 from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step
 from pyswarm.client.migration.mounts import data_of
@@ -30,9 +30,11 @@ from pyswarm.client.migration.places import Places, places_of
 from pyswarm.client.migration.remnants import Remnant, remnants, tasks_of
 from pyswarm.client.migration.startup import Startup
 from pyswarm.client.migration.state import ClusterState, Phase, State, stack_of
+from pyswarm.client.paths import PATHS
 from pyswarm.client.progress.report import Line, Report
 from pyswarm.client.retry import with_retries
 from pyswarm.client.volumes import VOLUMES
+from pyswarm.common import api
 
 _STABLE = 3.0
 """Seconds for which new tasks must run before the old ones stop."""
@@ -185,7 +187,7 @@ class _Handover:
                     f"volume {volume['Name']} is being moved or restored: wait until that has ended"
                 )
         homes = {item["Name"]: item["NodeID"] for item in volumes if item["Placement"] != Policy.ANY}
-        homes |= {path["Path"]: path["NodeID"] for path in self._own.get("/pyswarm/paths")}
+        homes |= {path["Path"]: path["NodeID"] for path in self._own.get(PATHS)}
         return {name: node for name, node in homes.items() if node}
 
     def _warn(self) -> None:
@@ -210,7 +212,7 @@ class _Handover:
     def _prepare(self) -> None:
         """Store where the data is, while the source's tasks still show it."""
         for name, node in self._places.homes.items():
-            volume = self._own.post(f"{path_to(VOLUMES, name)}/adopt", {"Node": node})
+            volume = self._own.post(ApiPath[api.Volume](f"{path_to(VOLUMES, name)}/adopt"), {"Node": node})
             self._reporter.info(f"Volume {name} has its home on {volume['Hostname']}")
             if not Policy(volume["Placement"]).waits:
                 self._own.post(f"{path_to(VOLUMES, name)}/update", {"Labels": {PLACEMENT: Policy.PIN}})
@@ -218,7 +220,7 @@ class _Handover:
         for step in prepared:
             self._update(self._target, step.name, partial(self._stopped, self._target, step, True))
 
-    def _stopped(self, client: Client, step: Step, sets_replicas: bool, service: Json) -> Json:
+    def _stopped(self, client: Client, step: Step, sets_replicas: bool, service: api.Service) -> api.ServiceSpec:
         place = self._places.services[step.name]
         pins = place.own if client is self._own else place.swarm
         digest = origin(self._state, step.name) if client is self._own else ""
@@ -241,7 +243,7 @@ class _Handover:
                 label = ports if self._direction == MOVE else None
                 self._update(self._target, step.name, partial(specs.to_start, ports=label))
 
-    def _update(self, client: Client, name: str, change: Callable[[Json], Json | None]) -> None:
+    def _update(self, client: Client, name: str, change: Callable[[api.Service], api.ServiceSpec | None]) -> None:
         """Replace the service's spec by the result of `change`, unless that is None."""
 
         def attempt() -> None:
@@ -315,27 +317,26 @@ class _Handover:
         written = (data for data in data_of(self._state.swarm.services[step.name]["Spec"]) if data.is_written)
         return any(self._places.homes.get(data.name_in(1)) == self._nodes[remnant.node]["ID"] for data in written)
 
-    def _swarm_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[Json]]:
+    def _swarm_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[api.SwarmContainer]]:
         """Return Swarm's containers, as pyswarm's nodes see them. The keys are Swarm's ids of the nodes."""
-        paths = {
-            swarm_id: f"/pyswarm/nodes/{node['ID']}/docker-swarm-containers"
-            for swarm_id, node in self._nodes.items()
-            if is_ready(node)
-        }
+        paths = {swarm_id: swarm_containers_path(node) for swarm_id, node in self._nodes.items() if is_ready(node)}
         with ThreadPoolExecutor(_NODES_AT_ONCE) as threads:
-            return dict(zip(paths, threads.map(self._own.get, paths.values()), strict=True))
+            return dict(zip(paths, threads.map(lambda path: self._own.get(path), paths.values()), strict=True))
 
-    def _evicted_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[Json]]:
+    def _evicted_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[api.SwarmContainer]]:
         """Return the running containers of tasks that pyswarm's managers have rejected."""
-        found: dict[str, list[Json]] = {}
+        found: dict[str, list[api.SwarmContainer]] = {}
         for name, task in ((step.name, task) for step in steps for task in tasks_of(cluster, step.name)):
             container = (task["Status"].get("ContainerStatus") or {}).get("ContainerID")
             if task["Status"]["State"] == "rejected" and container:
-                details = unless_not_found(self._own.get, f"/containers/{container}/json")
+                details = unless_not_found(self._inspect_container, container)
                 if details is not None and details["State"]["Running"]:
-                    entry = {"TaskID": task["ID"], "Service": name, "State": "running"}
+                    entry: api.SwarmContainer = {"TaskID": task["ID"], "Service": name, "State": "running"}
                     found.setdefault(task["NodeID"], []).append(entry)
         return found
+
+    def _inspect_container(self, container: str) -> api.ContainerDetails:
+        return self._own.get(ApiPath[api.ContainerDetails](f"/containers/{container}/json"))
 
     def _take_over_ports(self) -> None:
         self._label_ports(port_handover.TAKE_OVER)

@@ -11,9 +11,10 @@ from pyswarm.client.migration.copies import node_id_constraints, original, with_
 from pyswarm.client.migration.handover import has_host_ports, is_idle, ports_of
 from pyswarm.client.migration.mounts import data_of
 from pyswarm.client.migration.nodes import hostname, hostnames, matching_nodes
-from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
+from pyswarm.client.migration.state import Phase, State, labels_of, stack_of
 from pyswarm.client.migration.tasks import replicas_of, running_tasks
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
 
 NEVER_COPIED = (
     "These never carry over: ids, addresses in networks, logs, the history of tasks, specs for rollbacks, join tokens "
@@ -35,18 +36,16 @@ def notes(state: State) -> list[str]:
 
 
 def _of_settings(state: State) -> Iterator[str]:
-    def setting(cluster: ClusterState, section: str, key: str) -> Json:
-        return (((cluster.settings or {}).get("Spec") or {}).get(section) or {}).get(key)
-
-    swarm, own = (setting(cluster, "EncryptionConfig", "AutoLockManagers") for cluster in state)
-    if swarm and not own:
+    specs = [cluster.settings.get("Spec") or {} if cluster.settings else api.ClusterSpec() for cluster in state]
+    locks, own_locks = ((spec.get("EncryptionConfig") or {}).get("AutoLockManagers") for spec in specs)
+    if locks and not own_locks:
         yield "cluster: Swarm locks its keys, and pyswarm does not: run `pyswarm update --autolock=true`"
-    swarm, own = (setting(cluster, "Orchestration", "TaskHistoryRetentionLimit") for cluster in state)
-    if swarm is not None and swarm != own:
-        yield f"cluster: the limit of the task history differs: run `pyswarm update --task-history-limit {swarm}`"
-    swarm, own = (setting(cluster, "TaskDefaults", "LogDriver") for cluster in state)
-    if swarm and swarm != own:
-        yield f"cluster: Swarm's default log driver {swarm.get('Name')} is not copied: set it in the services"
+    limit, own_limit = ((spec.get("Orchestration") or {}).get("TaskHistoryRetentionLimit") for spec in specs)
+    if limit is not None and limit != own_limit:
+        yield f"cluster: the limit of the task history differs: run `pyswarm update --task-history-limit {limit}`"
+    driver, own_driver = ((spec.get("TaskDefaults") or {}).get("LogDriver") for spec in specs)
+    if driver and driver != own_driver:
+        yield f"cluster: Swarm's default log driver {driver.get('Name')} is not copied: set it in the services"
 
 
 def _of_nodes(state: State) -> Iterator[str]:
@@ -69,9 +68,14 @@ def _of_nodes(state: State) -> Iterator[str]:
             yield f"node {name} has generic resources only in Swarm: start its daemon with --generic-resource"
 
 
-def _generic_resources(node: Json) -> set[str]:
+def _generic_resources(node: api.Node) -> set[str]:
     resources = (node.get("Description") or {}).get("Resources") or {}
-    return {item["Kind"] for resource in resources.get("GenericResources") or () for item in resource.values() if item}
+    generic = resources.get("GenericResources") or ()
+    return {
+        found["Kind"]
+        for item in generic
+        if (found := item.get("NamedResourceSpec") or item.get("DiscreteResourceSpec"))
+    }
 
 
 def node_differences(state: State) -> Iterator[str]:
@@ -108,7 +112,7 @@ def _of_memory(state: State) -> Iterator[str]:
 
 
 def _of_networks(state: State) -> Iterator[str]:
-    own_ingress: Json = next((network for network in state.own.networks.values() if network.get("Ingress")), {})
+    own_ingress = next((network for network in state.own.networks.values() if network.get("Ingress")), None)
     for name, network in state.swarm.networks.items():
         options = network.get("Options") or {}
         if ENCRYPTED in options and not is_encrypted(options):
@@ -128,7 +132,7 @@ def _of_networks(state: State) -> Iterator[str]:
             )
 
 
-def _options(network: Json) -> Json:
+def _options(network: api.Network) -> api.Labels:
     return network.get("Options") or {}
 
 
@@ -175,7 +179,7 @@ def _of_service(state: State, name: str) -> Iterator[str]:
             )
 
 
-def _of_placement(state: State, name: str, spec: Json) -> Iterator[str]:
+def _of_placement(state: State, name: str, spec: api.ServiceSpec) -> Iterator[str]:
     hosts = hostnames(state.swarm)
     for match in node_id_constraints(spec):
         if match[2] in hosts:
@@ -198,7 +202,7 @@ def _of_rest(state: State) -> Iterator[str]:
             yield f"service {name} is no longer in Swarm: remove its stopped copy with `pyswarm service rm {name}`"
 
 
-def of_other_runtimes(state: State, plugins: Sequence[Json], attachments: Sequence[Json]) -> Iterator[str]:
+def of_other_runtimes(state: State, plugins: Sequence[api.Service], attachments: Sequence[api.Task]) -> Iterator[str]:
     """Yield the notes for Swarm's services that install plugins, and for its tasks that stand for containers."""
     for service in plugins:
         yield f"service {service['Spec']['Name']} manages a plugin, and is not copied: use `docker plugin install`"

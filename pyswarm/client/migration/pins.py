@@ -8,11 +8,10 @@ import json
 from collections import Counter
 from collections.abc import Collection, Mapping
 from copy import deepcopy
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from core.errors import FailedPrecondition
-
-Json = Any
+from pyswarm.common import api
 
 LABEL = "pyswarm.pins"
 
@@ -42,7 +41,7 @@ def pins_to(nodes: Collection[str], hostnames: Mapping[str, str], is_global: boo
     return Pins(tuple(sorted(nodes)), tuple(sorted(constraint("!=", node) for node in others)))
 
 
-def pins_of(spec: Json) -> Pins:
+def pins_of(spec: api.ServiceSpec) -> Pins:
     """Return the pins that `pinned` has added. Raises FailedPrecondition if the label is damaged."""
     if LABEL not in (spec.get("Labels") or {}):
         return Pins()
@@ -55,7 +54,7 @@ def pins_of(spec: Json) -> Pins:
         ) from None
 
 
-def unpinned(spec: Json) -> Json:
+def unpinned(spec: api.ServiceSpec) -> api.ServiceSpec:
     """Return a copy of the spec without its pins."""
     added, spec = pins_of(spec).constraints, deepcopy(spec)
     (spec.get("Labels") or {}).pop(LABEL, None)
@@ -67,7 +66,7 @@ def unpinned(spec: Json) -> Json:
     return spec
 
 
-def pinned(spec: Json, pins: Pins) -> Json:
+def pinned(spec: api.ServiceSpec, pins: Pins) -> api.ServiceSpec:
     """Return a copy of the spec with these pins in place of its earlier ones."""
     spec = unpinned(spec)
     placement = spec["TaskTemplate"].get("Placement") or {}

@@ -9,8 +9,9 @@ from typing import NamedTuple
 
 from pyswarm.client.migration.handover import Step
 from pyswarm.client.migration.nodes import is_ready
-from pyswarm.client.migration.state import ClusterState, Json
+from pyswarm.client.migration.state import ClusterState
 from pyswarm.client.migration.tasks import is_live, is_wanted
+from pyswarm.common import api
 
 
 class Remnant(NamedTuple):
@@ -19,7 +20,7 @@ class Remnant(NamedTuple):
     """Whether its container runs, and the cluster will not replace it."""
 
 
-def tasks_of(cluster: ClusterState, name: str) -> list[Json]:
+def tasks_of(cluster: ClusterState, name: str) -> list[api.Task]:
     """Return the service's tasks. If the service was removed, return the tasks of all removed services."""
     if name in cluster.services:
         return cluster.tasks_of(name)
@@ -27,7 +28,9 @@ def tasks_of(cluster: ClusterState, name: str) -> list[Json]:
     return [task for task in cluster.tasks if task.get("ServiceID") and task["ServiceID"] not in known]
 
 
-def remnants(cluster: ClusterState, step: Step, containers: Mapping[str, Sequence[Json]]) -> Iterator[Remnant]:
+def remnants(
+    cluster: ClusterState, step: Step, containers: Mapping[str, Sequence[api.SwarmContainer]]
+) -> Iterator[Remnant]:
     """`containers` has each node's containers that have not ended, with `TaskID`, `Service` and `State`.
 
     Nodes that are down count only for a service that stops first.

@@ -16,9 +16,10 @@ from pathlib import Path
 
 from core.docker.system_mounts import system_mounts
 from core.errors import FailedPrecondition
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found
 from pyswarm.client.migration.clusters import READER_LABEL, EngineClient
+from pyswarm.common import api
 
 _LIFETIME = 60
 """Seconds until the task ends by itself. This is also the timeout of its start."""
@@ -27,7 +28,7 @@ _EMPTY_ARCHIVE = bytes(1024)
 _FAILED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
 
 
-def read_secrets(engine: Client, node_id: str, secrets: Sequence[Json]) -> dict[str, bytes]:
+def read_secrets(engine: Client, node_id: str, secrets: Sequence[api.Secret]) -> dict[str, bytes]:
     """Return the data of Swarm's `secrets` by name. `node_id` is this machine's node, which must be active."""
     if not secrets:
         return {}
@@ -35,8 +36,12 @@ def read_secrets(engine: Client, node_id: str, secrets: Sequence[Json]) -> dict[
         raise FailedPrecondition("only root can read Swarm's secrets: run this command as root")
     name = f"pyswarm-secret-reader-{os.urandom(4).hex()}"
     with _removed_afterwards(engine, name):
-        service = engine.post("/services/create", _service(name, _empty_image(engine, name), node_id, secrets))
-        container = engine.get(f"/containers/{_running_container(engine, service['ID'])}/json")
+        service = engine.post(
+            ApiPath[api.Created]("/services/create"), _service(name, _empty_image(engine, name), node_id, secrets)
+        )
+        container = engine.get(
+            ApiPath[api.ContainerDetails](f"/containers/{_running_container(engine, service['ID'])}/json")
+        )
         folder = Path(f"/proc/{container['State']['Pid']}/root/{name}")
         try:
             return {item["Spec"]["Name"]: (folder / item["ID"]).read_bytes() for item in secrets}
@@ -55,7 +60,7 @@ def remove_readers(engine: Client, name: str = "") -> None:
     deadline = time.monotonic() + 10
     while engine.get("/containers/json", {**query, "all": True}) and time.monotonic() < deadline:
         time.sleep(_POLL)
-    for image in engine.get("/images/json", query):
+    for image in engine.get(ApiPath[list[api.Identified]]("/images/json"), query):
         with suppress(ApiError):  # Its container is not gone yet. The next call removes the image, which is empty.
             engine.delete(f"/images/{image['Id']}")
 
@@ -77,10 +82,10 @@ def _empty_image(engine: Client, name: str) -> str:
     """Create an image without files, and return its id. Swarm pulls no image that is named by its id."""
     query = {"fromSrc": "-", "repo": name, "changes": f"LABEL {READER_LABEL}={name}"}
     engine.upload("/images/create", BytesIO(_EMPTY_ARCHIVE), query, {"Content-Type": "application/x-tar"})
-    return str(engine.get(f"/images/{name}/json")["Id"])
+    return engine.get(ApiPath[api.Identified](f"/images/{name}/json"))["Id"]
 
 
-def _service(name: str, image: str, node_id: str, secrets: Sequence[Json]) -> Json:
+def _service(name: str, image: str, node_id: str, secrets: Sequence[api.Secret]) -> dict[str, object]:
     """Return the reader's spec. Only root may read the files, so the task itself cannot."""
     container = {
         "Image": image,
@@ -110,16 +115,15 @@ def _service(name: str, image: str, node_id: str, secrets: Sequence[Json]) -> Js
 
 def _running_container(engine: Client, service_id: str) -> str:
     """Wait until the service's task runs, and return the id of its container."""
-    deadline, status = time.monotonic() + _LIFETIME, {"State": "new"}
-    while status["State"] not in _FAILED and time.monotonic() < deadline:
+    deadline, state, error = time.monotonic() + _LIFETIME, "new", ""
+    while state not in _FAILED and time.monotonic() < deadline:
         for task in engine.get("/tasks", {"filters": {"service": {service_id: True}}}):
-            status = task["Status"]
-            if status["State"] == "running":
-                return str(task["Status"]["ContainerStatus"]["ContainerID"])
+            state, error = task["Status"]["State"], task["Status"].get("Err", "")
+            if state == "running":
+                return task["Status"]["ContainerStatus"]["ContainerID"]
         time.sleep(_POLL)
     raise OperationFailed(
-        f"Swarm has not started the task that reads its secrets ({status.get('Err') or status['State']}): correct "
-        "this and repeat the command"
+        f"Swarm has not started the task that reads its secrets ({error or state}): correct this and repeat the command"
     )
 
 

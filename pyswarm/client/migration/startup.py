@@ -3,9 +3,10 @@
 from collections.abc import Mapping, Sequence
 
 from pyswarm.client.migration.handover import is_active
-from pyswarm.client.migration.state import ClusterState, Json
+from pyswarm.client.migration.state import ClusterState
 from pyswarm.client.migration.tasks import is_live, is_wanted, running_tasks, wanted_count
 from pyswarm.client.progress.report import Line, Report
+from pyswarm.common import api
 
 MAX_FAILURES = 3
 STALL_LIMIT = 20.0
@@ -24,7 +25,7 @@ class Startup:
         self._names, self._title, self._stable, self._launch_only = names, title, stable, launch_only
         self._earlier: set[str] | None = None
         """The tasks that had ended at the first report."""
-        self._failed: dict[str, dict[str, Json]] = {name: {} for name in names}
+        self._failed: dict[str, dict[str, api.Task]] = {name: {} for name in names}
         self._excused: set[str] = set()
         self._active_at: dict[str, float] = {}
         self._running: tuple[frozenset[str], float] = (frozenset(), 0.0)
@@ -82,5 +83,5 @@ def _is_in_progress(cluster: ClusterState, name: str) -> bool:
     return any(state not in (*_UNPLACED, "running") for state in states)
 
 
-def _without(tasks: Mapping[str, Json], ids: set[str]) -> list[Json]:
+def _without(tasks: Mapping[str, api.Task], ids: set[str]) -> list[api.Task]:
     return [task for task_id, task in tasks.items() if task_id not in ids]

@@ -2,12 +2,11 @@
 
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from core.settings.labels import STACK
 from pyswarm.client.stopping import is_stopped
-
-Json = Any
+from pyswarm.common import api
 
 
 class ClusterState(NamedTuple):
@@ -15,14 +14,14 @@ class ClusterState(NamedTuple):
 
     node_id: str
     """The node of this machine."""
-    nodes: Sequence[Json] = ()
-    networks: Mapping[str, Json] = {}
+    nodes: Sequence[api.Node] = ()
+    networks: Mapping[str, api.Network] = {}
     """Only those of the cluster, and `host` and `bridge` with the ids by which services refer to them."""
-    secrets: Mapping[str, Json] = {}
-    configs: Mapping[str, Json] = {}
-    services: Mapping[str, Json] = {}
-    tasks: Sequence[Json] = ()
-    settings: Json = None
+    secrets: Mapping[str, api.Secret] = {}
+    configs: Mapping[str, api.Secret] = {}
+    services: Mapping[str, api.Service] = {}
+    tasks: Sequence[api.Task] = ()
+    settings: api.Cluster | None = None
     """The field `Cluster` of `/info`."""
 
     @property
@@ -30,7 +29,7 @@ class ClusterState(NamedTuple):
         """The networks' names. The keys are their ids."""
         return {network["Id"]: name for name, network in self.networks.items()}
 
-    def tasks_of(self, name: str) -> list[Json]:
+    def tasks_of(self, name: str) -> list[api.Task]:
         """Return the tasks of the service `name`, also those that have ended."""
         return [task for task in self.tasks if task.get("ServiceID") == self.services[name]["ID"]]
 
@@ -66,11 +65,11 @@ class State(NamedTuple):
         return Phase.COPIED if is_active_in_swarm else Phase.IN_NEITHER
 
 
-def labels_of(item: Json) -> Mapping[str, str]:
+def labels_of(item: api.Service | api.Secret | api.Node | api.Network) -> Mapping[str, str]:
     """Return the labels of a node, network, secret, config or service."""
-    return item.get("Spec", item).get("Labels") or {}
+    return (item["Spec"].get("Labels") if "Spec" in item else item.get("Labels")) or {}
 
 
-def stack_of(service: Json) -> str:
+def stack_of(service: api.Service) -> str:
     """Return the name of the service's stack. A service without a stack counts as a stack with the service's name."""
-    return labels_of(service).get(STACK) or str(service["Spec"]["Name"])
+    return labels_of(service).get(STACK) or service["Spec"]["Name"]

@@ -7,9 +7,7 @@ from typing import NamedTuple
 
 from core.model.network import is_encrypted
 from pyswarm.client.migration.copies import (
-    NOUNS,
     SOURCE_LABEL,
-    file_references,
     files_of,
     fixed_subnets,
     is_outdated,
@@ -20,8 +18,10 @@ from pyswarm.client.migration.copies import (
     translated,
 )
 from pyswarm.client.migration.nodes import hostname, hostnames, matching_nodes
-from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of
+from pyswarm.client.migration.state import ClusterState, Phase, State, labels_of
 from pyswarm.client.stopping import is_stopped, resumed
+from pyswarm.common import api
+from pyswarm.common.references import NAME_KEY, NOUNS, file_references
 from pyswarm.common.spec_changes import changes, other_versions
 
 Key = tuple[str, str]
@@ -68,7 +68,7 @@ def _refusal(noun: str, name: str, *reasons: str) -> Step:
     return Step(Action.REFUSE, noun, name, reasons)
 
 
-def node_spec(state: State, swarm_node: Json, node: Json) -> Json:
+def node_spec(state: State, swarm_node: api.Node, node: api.Node) -> api.NodeSpec:
     """Return the spec of pyswarm's `node` with the labels and the availability of Swarm's.
 
     Once a service is active in pyswarm, only add labels: a repeated copy must not undo the user's changes, or drain.
@@ -113,22 +113,22 @@ def _network_steps(state: State) -> Iterator[Step]:
             yield Step(Action.CREATE, "network", name)
 
 
-def _lacking_protections(network: Json, copy: Json) -> Iterator[str]:
+def _lacking_protections(network: api.Network, copy: api.Network) -> Iterator[str]:
     if network.get("Internal") and not copy["Internal"]:
         yield "internal"
     if is_encrypted(network.get("Options") or {}) and not is_encrypted(copy.get("Options") or {}):
         yield "encrypted"
 
 
-def _create_command(network: Json) -> str:
+def _create_command(network: api.Network) -> str:
     body = network_body(network)
     switches = {"Internal": "--internal", "Attachable": "--attachable", "EnableIPv6": "--ipv6"}
     flags = [flag for key, flag in switches.items() if body.get(key)]
-    flags += [f"--opt={key}={value}" for key, value in body["Options"].items()]
+    flags += [f"--opt={key}={value}" for key, value in (body["Options"] or {}).items()]
     return shlex.join(["pyswarm", "network", "create", *flags, *_label_flags(network), "--subnet=SUBNET", body["Name"]])
 
 
-def _label_flags(item: Json) -> list[str]:
+def _label_flags(item: api.Network | api.Secret) -> list[str]:
     return [f"--label={key}={value}" for key, value in labels_of(item).items()]
 
 
@@ -154,7 +154,7 @@ def _file_steps(state: State, noun: str) -> Iterator[Step]:
             yield Step(Action.COMPARE, noun, name, ["pyswarm has one of this name, which must have the same data"])
 
 
-def _why_unreadable(secret: Json) -> str:
+def _why_unreadable(secret: api.Secret) -> str:
     spec = secret["Spec"]
     flags = ["--template-driver=golang"] if spec.get("Templating") else []
     command = shlex.join(["pyswarm", "secret", "create", *flags, *_label_flags(secret), spec["Name"], "FILE"])
@@ -182,11 +182,11 @@ def _service_steps(state: State, refused: Collection[Key]) -> Iterator[Step]:
             yield Step(Action.UPDATE, "service", name, details)
 
 
-def _obstacles(state: State, spec: Json, refused: Collection[Key], nodes: Collection[str]) -> Iterator[str]:
+def _obstacles(state: State, spec: api.ServiceSpec, refused: Collection[Key], nodes: Collection[str]) -> Iterator[str]:
     """Yield why Swarm's service with this spec cannot be copied. `nodes` are Swarm's nodes that pyswarm has too."""
     names = state.swarm.network_names
     needed = [("network", names.get(item["Target"], item["Target"])) for item in network_references(spec)]
-    needed += [(noun, item[f"{noun.capitalize()}Name"]) for noun, item in file_references(spec)]
+    needed += [(noun, item[NAME_KEY[noun]]) for noun, item in file_references(spec)]
     yield from (f"it needs the {key[0]} {key[1]}: see above" for key in dict.fromkeys(needed) if key in refused)
     hosts = hostnames(state.swarm)
     for match in node_id_constraints(spec):

@@ -4,13 +4,12 @@ A service has converged when its update has ended and the desired number of task
 """
 
 import math
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.words import pluralize
-from pyswarm.client.connection import Json
 from pyswarm.client.progress.report import MAX_BARS, OVERALL, STATES, VERIFY, Line, Rejections, Report, slot_line
 from pyswarm.client.texts.canary import progress_of
+from pyswarm.common import api
 
 _DEFAULT_MONITOR = 5.0
 _SECOND = 1e9
@@ -26,11 +25,11 @@ class Convergence:
     """
 
     reference: str
-    before: Json = None
+    before: api.Service | None = None
     is_stable: bool = False
     """Whether the monitoring period is known to be over."""
     _rollback_cause: str = field(default="", init=False)
-    _canary: Json = field(default=None, init=False)
+    _canary: api.TaskSpec | None = field(default=None, init=False)
     """The TaskTemplate of the first canary update that was seen."""
     _converged_at: float | None = field(default=None, init=False)
     _total: int = field(default=0, init=False)
@@ -42,9 +41,10 @@ class Convergence:
     def converged(self) -> bool:
         return self._converged_at is not None
 
-    def report(self, service: Json, status: Json, now: float) -> Report:
+    def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
         """`status` is the service's status, with slots. `now` is in seconds of a monotonic clock."""
-        update, earlier = service.get("UpdateStatus") or {}, (self.before or {}).get("UpdateStatus") or {}
+        update = service.get("UpdateStatus") or {}
+        earlier = (self.before.get("UpdateStatus") if self.before else None) or {}
         state, phase, done, total = update.get("State", ""), status["Phase"], status["Done"], status["Total"]
         if phase in _PAUSED:
             return Report(error=f"{_PAUSED[phase]}: {status['UpdateFailure']}")
@@ -75,7 +75,7 @@ class Convergence:
         end = [Line(VERIFY, f"Service {self.reference} converged")]
         return Report([*lines, *end, *([Line("rollback", "rollback completed")] if is_rollback else [])], done=True)
 
-    def _of_canary(self, service: Json, status: Json) -> Report | None:
+    def _of_canary(self, service: api.Service, status: api.ServiceStatus) -> Report | None:
         """Return the report while a canary update runs, or if a user has ended it without its tasks."""
         template = service["Spec"].get("TaskTemplate")
         if self._canary not in (None, template) and not self._rollback_cause:
@@ -87,7 +87,7 @@ class Convergence:
         return Report([Line(OVERALL, progress_of(service["Canary"]) + awaited)])
 
 
-def _final_failure(status: Json) -> str:
+def _final_failure(status: api.ServiceStatus) -> str:
     if status["Phase"] != "failed":
         return ""
     count, total = status["Abandoned"], status["Total"]
@@ -98,13 +98,13 @@ def _final_failure(status: Json) -> str:
     )
 
 
-def _monitor(service: Json) -> float:
+def _monitor(service: api.Service) -> float:
     """Return the monitoring period in seconds."""
-    config: Mapping[str, Json] = service["Spec"].get("UpdateConfig") or {}
+    config = service["Spec"].get("UpdateConfig") or {}
     return config.get("Monitor", 0) / _SECOND or _DEFAULT_MONITOR
 
 
-def _lines(service: Json, status: Json, is_rollback: bool) -> list[Line]:
+def _lines(service: api.Service, status: api.ServiceStatus, is_rollback: bool) -> list[Line]:
     total = status["Total"]
     count = f"{status['Done']} out of {total} tasks"
     slots = status.get("Slots", [])

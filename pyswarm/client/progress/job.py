@@ -6,8 +6,8 @@ pyswarm reports an error.
 
 from dataclasses import dataclass, field, replace
 
-from pyswarm.client.connection import Json
 from pyswarm.client.progress.report import JOB, MAX_BARS, RANK, Line, Rejections, Report, one_line, slot_line
+from pyswarm.common import api
 
 
 @dataclass
@@ -15,7 +15,7 @@ class JobProgress:
     converged: bool = field(default=False, init=False)
     _rejections: Rejections = field(default_factory=Rejections, init=False)
 
-    def report(self, service: Json, status: Json, now: float) -> Report:
+    def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
         """`status` is the job's status, with slots."""
         mode, slots = service["Spec"]["Mode"].get("ReplicatedJob"), status.get("Slots", ())
         done, total = status["Done"], status["Total"]

@@ -4,10 +4,13 @@ It is the only place in which a client judges tasks. Delete it when support for 
 """
 
 from collections.abc import Sequence
+from itertools import count
 
-from pyswarm.client.connection import Json
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.progress.report import ENDED
+from pyswarm.client.stopping import mode_of
+from pyswarm.client.texts.services import task_counts
+from pyswarm.common import api
 
 _PHASES = {
     "updating": "updating",
@@ -17,27 +20,36 @@ _PHASES = {
 }
 
 
-def counts_from(service: Json) -> Json:
+def counts_from(service: api.Service) -> api.ServiceStatus:
     """Return the fields of a status that the dashboard needs. `service` has Docker's field `ServiceStatus`."""
-    counts = {key: service["ServiceStatus"].get(f"{key}Tasks", 0) for key in ("Running", "Desired", "Completed")}
-    return {**counts, "Phase": "", "Done": counts["Running"], "Total": counts["Desired"]}
+    running, desired, completed = task_counts(service)
+    return {
+        "Running": running,
+        "Desired": desired,
+        "Completed": completed,
+        "Phase": "",
+        "Done": running,
+        "Total": desired,
+    }
 
 
-def status_from(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Json:
+def status_from(service: api.Service, tasks: Sequence[api.Task], nodes: Sequence[api.Node]) -> api.ServiceStatus:
     """Return the fields of a status that waiting commands need. `tasks` are the service's up-to-date tasks."""
-    ((mode, sizes),) = service["Spec"]["Mode"].items()
+    mode = mode_of(service["Spec"]["Mode"])
+    sizes = service["Spec"]["Mode"][mode] or {}
     is_job, is_global = "JobStatus" in service, mode.startswith("Global")
     lost = {node["ID"] for node in nodes if node["Status"]["State"] == "down" or _is_drained(node)}
-    by_slot: dict[object, list[Json]] = {}
+    by_slot: dict[object, list[api.Task]] = {}
     for task in sorted(tasks, key=lambda task: (task.get("Slot", 0), seconds_of(task["CreatedAt"]))):
         if task["DesiredState"] != "remove" and (task.get("NodeID") not in lost or _state(task) == "complete"):
             by_slot.setdefault(task.get("NodeID") if is_global else task.get("Slot", 0), []).append(task)
     policy = service["Spec"].get("TaskTemplate", {}).get("RestartPolicy") or {}
     may_end = is_job or policy.get("Condition") in ("none", "on-failure")
-    current = (found for found in by_slot.values() if _state(found[-1]) != "shutdown")
-    slots = [{"Number": number, **_slot(found, is_job, may_end)} for number, found in enumerate(current, 1)]
-    done, active = sum(slot["Done"] for slot in slots), sum(slot["State"] not in ENDED for slot in slots)
-    total = len(slots) if is_global else (sizes or {}).get("TotalCompletions" if is_job else "Replicas", 1)
+    current = [found for found in by_slot.values() if _state(found[-1]) != "shutdown"]
+    are_done = [_is_done(found[-1], is_job, may_end) for found in current]
+    slots = list(map(_slot, count(1), current, are_done))
+    done, active = sum(are_done), sum(slot["State"] not in ENDED for slot in slots)
+    total = len(slots) if is_global else sizes.get("TotalCompletions", 1) if is_job else sizes.get("Replicas", 1)
     update = service.get("UpdateStatus") or {}
     phase = _PHASES.get(update.get("State", ""))
     abandoned = sum(slot["Abandoned"] for slot in slots)
@@ -58,23 +70,29 @@ def status_from(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> 
     }
 
 
-def _slot(tasks: Sequence[Json], is_job: bool, may_end: bool) -> Json:
+def _is_done(task: api.Task, is_job: bool, may_end: bool) -> bool:
+    state = _state(task)
+    return (state == "running" and task["DesiredState"] != "shutdown" and not is_job) or (
+        state == "complete" and may_end
+    )
+
+
+def _slot(number: int, tasks: Sequence[api.Task], is_done: bool) -> api.Slot:
     task, errors = tasks[-1], [error for task in tasks if (error := task["Status"].get("Err"))]
     state, is_wanted = _state(task), task["DesiredState"] != "shutdown"
-    is_done = (state == "running" and is_wanted and not is_job) or (state == "complete" and may_end)
     return {
+        "Number": number,
         "NodeID": task.get("NodeID", ""),
         "State": state,
-        "Done": is_done,
         "Error": errors[-1] if errors and state not in ("running", "complete") else "",
         "Failures": sum(_state(other) == "failed" for other in tasks),
         "Abandoned": state in ENDED and not (is_done or is_wanted),
     }
 
 
-def _state(task: Json) -> str:
-    return str(task["Status"]["State"])
+def _state(task: api.Task) -> str:
+    return task["Status"]["State"]
 
 
-def _is_drained(node: Json) -> bool:
-    return bool(node.get("Spec", {}).get("Availability") == "drain")
+def _is_drained(node: api.Node) -> bool:
+    return node.get("Spec", {}).get("Availability") == "drain"

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pyswarm.client.connection import Json
 from pyswarm.client.formatting import short_id
+from pyswarm.common import api
 
 STATES = ("new", "allocated", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
 ENDED = ("complete", "shutdown", "failed", "rejected")
@@ -59,7 +59,7 @@ class Rejections:
 
     _earlier: int | None = None
 
-    def error(self, status: Json) -> str:
+    def error(self, status: api.ServiceStatus) -> str:
         count = status.get("Rejections", 0)
         self._earlier = count if self._earlier is None else self._earlier
         if count <= self._earlier:
@@ -67,7 +67,7 @@ class Rejections:
         return "no node can run its tasks: " + next((slot["Error"] for slot in status["Slots"] if "Error" in slot), "")
 
 
-def slot_line(slot: Json, total: int, is_global: bool) -> Line:
+def slot_line(slot: api.Slot, total: int, is_global: bool) -> Line:
     """Return the line for one of the `Slots` of a status."""
     label = short_id(slot.get("NodeID", "")) if is_global else f"{slot['Number']}/{total}"
     if error := slot.get("Error"):

@@ -6,13 +6,13 @@ A service counts as failed if it needs the user's help to reach its goal.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pyswarm.client.connection import Json
 from pyswarm.client.progress.convergence import Convergence
 from pyswarm.client.progress.job import JobProgress
 from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
 from pyswarm.client.progress.verification import Verification
 from pyswarm.client.texts.findings import attention
 from pyswarm.client.workloads import main_of
+from pyswarm.common import api
 
 _ROLLED_BACK = "rollback_completed"
 _ONE_SHOT_TRIES = 3
@@ -27,7 +27,7 @@ class ServiceProgress:
     """
 
     name: str
-    before: Json | None = None
+    before: api.Service | None = None
     is_rollback: bool = False
     is_one_shot: bool = False
     is_stable: bool = False
@@ -52,7 +52,7 @@ class ServiceProgress:
         """Whether all tasks run, or the job is complete."""
         return self._wait is not None and self._wait.converged and not self.error and not self._is_open
 
-    def line(self, service: Json, status: Json, now: float) -> Line:
+    def line(self, service: api.Service, status: api.ServiceStatus, now: float) -> Line:
         """Update the progress, and return the line to show. `now` is in seconds of a monotonic clock."""
         if runs_later := _runs_later(service):
             self.done, self.text = True, runs_later
@@ -99,20 +99,20 @@ class ServiceProgress:
             return f"{report.summary}, waiting for the health check"
         return report.summary
 
-    def _new_error(self, service: Json) -> str:
+    def _new_error(self, service: api.Service) -> str:
         """Return the service's error, unless the service had this error before the change."""
         error = str(service.get("Error", ""))
-        return "" if error == (self.before or {}).get("Error") else error
+        return "" if error == (self.before and self.before.get("Error")) else error
 
-    def _rolled_back(self, service: Json) -> str:
+    def _rolled_back(self, service: api.Service) -> str:
         """Return an error if the update was rolled back, for example by another user; else an empty string."""
         status = service.get("UpdateStatus") or {}
-        known = ((self.before or {}).get("UpdateStatus") or {}).get("StartedAt")
+        known = (self.before.get("UpdateStatus") or {}).get("StartedAt") if self.before else None
         is_new = status.get("State") == _ROLLED_BACK and status.get("StartedAt") != known
         return "the update was rolled back" if is_new and not self.is_rollback else ""
 
 
-def _repeated_failure(status: Json) -> str:
+def _repeated_failure(status: api.ServiceStatus) -> str:
     """Return an error if the tasks of a one-shot have failed too often; else an empty string."""
     slots = (
         slot for slot in status.get("Slots", ()) if slot.get("Failures", 0) >= _ONE_SHOT_TRIES and slot.get("Error")
@@ -120,7 +120,7 @@ def _repeated_failure(status: Json) -> str:
     return next((f"failed {slot['Failures']} times: {slot['Error']}" for slot in slots), "")
 
 
-def _runs_later(service: Json) -> str:
+def _runs_later(service: api.Service) -> str:
     """Return the text for a service that a change does not start; else an empty string."""
     if "Cron" in service:
         return "paused" if service["Cron"]["Paused"] else "scheduled"
@@ -128,14 +128,16 @@ def _runs_later(service: Json) -> str:
     return f"runs with {main}" if main and "JobStatus" in service else ""
 
 
-def _waits_for_health_check(service: Json, status: Json) -> bool:
+def _waits_for_health_check(service: api.Service, status: api.ServiceStatus) -> bool:
     """Return whether the service has a health check, and one of its tasks is starting or not healthy yet."""
     check = service["Spec"].get("TaskTemplate", {}).get("ContainerSpec", {}).get("Healthcheck")
-    is_checked = bool(check) and check.get("Test") != ["NONE"]
+    is_checked = check.get("Test") != ["NONE"] if check else False
     return is_checked and any(slot["State"] == "starting" for slot in status.get("Slots", ()))
 
 
-def report_of(services: Sequence[ServiceProgress], found: Mapping[str, tuple[Json, Json]], now: float) -> Report:
+def report_of(
+    services: Sequence[ServiceProgress], found: Mapping[str, tuple[api.Service, api.ServiceStatus]], now: float
+) -> Report:
     """Update the progress of all `services`, and return a report. `found` maps names to services and their statuses."""
     lines = []
     for progress in services:

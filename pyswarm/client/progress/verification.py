@@ -7,9 +7,9 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
-from pyswarm.client.connection import Json
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
 from pyswarm.client.texts.findings import ERROR, NOTE, VOLUME, lines_of, problems_in
+from pyswarm.common import api
 
 FAILURE_TIMEOUT = 300.0
 """Seconds after which a command stops waiting for a service whose tasks keep failing."""
@@ -27,26 +27,26 @@ NOT_AS_SPECIFIED = "the service does not run as specified"
 class Verification:
     """`read` returns the service's findings. The wait fails if tasks keep failing for `failure_timeout` seconds."""
 
-    read: Callable[[], Sequence[Json]]
+    read: Callable[[], Sequence[api.Finding]]
     failure_timeout: float = float("inf")
-    findings: Sequence[Json] = field(default=(), init=False)
+    findings: Sequence[api.Finding] = field(default=(), init=False)
     _read_at: float = field(default=-_PERIOD, init=False)
     _had_ended: bool = field(default=False, init=False)
     _failing_since: float | None = field(default=None, init=False)
     _first_texts: dict[tuple[str, int], str] = field(default_factory=dict, init=False)
 
     @property
-    def problems(self) -> list[Json]:
+    def problems(self) -> list[api.Finding]:
         """The errors and warnings that keep the service from being called converged."""
         return [item for item in problems_in(self.findings) if item["Kind"] not in _UNRELATED]
 
     @property
-    def causes(self) -> list[Json]:
+    def causes(self) -> list[api.Finding]:
         """The findings to show if the change has failed."""
         return problems_in(self.findings)
 
     @property
-    def remarks(self) -> list[Json]:
+    def remarks(self) -> list[api.Finding]:
         """The findings to show if the change has succeeded: the problems, and notes about unused ports."""
         unused = [item for item in self.findings if (item["Kind"], item["Severity"]) == ("not-listening", NOTE)]
         return [*self.problems, *unused]

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from core.docker.images import PROJECT_PATH
 from core.settings.labels import STACK
 from pyswarm.client.compose.names import scoped
-from pyswarm.client.connection import Json
 from pyswarm.client.project_files.layout import Content, Use
+from pyswarm.common import api
 
 
 class Loss(NamedTuple):
@@ -19,7 +19,7 @@ class Loss(NamedTuple):
 
 
 class Deployed(NamedTuple):
-    mounts: Mapping[tuple[str, PurePosixPath], Json]
+    mounts: Mapping[tuple[str, PurePosixPath], api.Mount]
     """The mounts of the stack's services, by service and target."""
     volumes: Mapping[str, Mapping[str, str]]
     """The labels of all volumes in the cluster that may have data, by name. Empty where they are unknown."""
@@ -30,7 +30,12 @@ class Deployed(NamedTuple):
 
     @classmethod
     def of(
-        cls, stack: str, services: Sequence[Json], volumes: Sequence[Json], paths: Sequence[Json], kept: Collection[str]
+        cls,
+        stack: str,
+        services: Sequence[api.Service],
+        volumes: Sequence[api.Volume],
+        paths: Sequence[api.HostPath],
+        kept: Collection[str],
     ) -> "Deployed":
         """`volumes` include those without a home. `paths` are the nodes' stored paths; the file still mounts `kept`."""
         mounts = {
@@ -127,10 +132,10 @@ class Deployed(NamedTuple):
             overlapping and f"the stack was deployed from elsewhere, and has this data in volume {overlapping}. {keep}"
         )
 
-    def _node_path(self, use: Use, old: Json, covering: str) -> str:
+    def _node_path(self, use: Use, old: api.Mount, covering: str) -> str:
         """Return the path on a node in which the mount has had data that the client may lack."""
         if _is_on_node(old) and (not old.get("ReadOnly") or use.content.is_nothing):
-            return str(old["Source"])
+            return old["Source"]
         if old or covering or self.is_copied(use.path):
             return ""
         # The service or the target may have a new name.
@@ -139,13 +144,13 @@ class Deployed(NamedTuple):
         return self.on_nodes.get((use.service, use.target)) or next(similar, "")
 
 
-def mounts_of(spec: Json) -> list[Json]:
+def mounts_of(spec: api.ServiceSpec) -> list[api.Mount]:
     return spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or []
 
 
-def _is_on_node(mount: Json) -> bool:
+def _is_on_node(mount: api.Mount) -> bool:
     return mount.get("Type") == "bind" and not mount.get("Files")
 
 
-def _is_copy(mount: Json) -> bool:
+def _is_copy(mount: api.Mount) -> bool:
     return bool(mount.get("Type") == "bind" and mount.get("Files"))

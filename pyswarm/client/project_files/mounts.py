@@ -16,22 +16,24 @@ from core.units import format_size
 from core.words import pluralize, shortened
 from pyswarm.client.compose.binds import Bind, subject
 from pyswarm.client.compose.names import labelled
-from pyswarm.client.connection import Json
 from pyswarm.client.project_files.archive import MountPoints, Tree, empty_folder, folder_with, scan
 from pyswarm.client.project_files.deployed import Deployed, mounts_of
 from pyswarm.client.project_files.layout import Content, Use, groups_of, hidden_paths, place, unused_paths, volume_name
 from pyswarm.client.project_files.upload import Archive, archive_of
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
+from pyswarm.common.references import file_references
 
 _DATABASE = b"SQLite format 3\0"
 _ON_NODE = "write an absolute path, which means a path on the node"
 
 
 class ClusterState(NamedTuple):
-    services: Sequence[Json]
+    services: Sequence[api.Service]
     """The stack's present services."""
-    volumes: Sequence[Json]
+    volumes: Sequence[api.Volume]
     """All volumes, also those without a home."""
-    paths: Sequence[Json]
+    paths: Sequence[api.HostPath]
     """The stored paths of nodes."""
     is_stored: Callable[[str], bool]
     """Returns whether the cluster has the archive with this reference."""
@@ -56,7 +58,7 @@ class Conversion:
     def __init__(
         self,
         stack: str,
-        services: Sequence[Json],
+        services: Sequence[api.ServiceSpec],
         binds: Sequence[Bind],
         state: ClusterState,
         deployed: Deployed,
@@ -102,8 +104,7 @@ class Conversion:
             bind = self._binds[outer or use]
             with _read_errors(bind, is_written=folder is not None):
                 mount, meaning = self._copy(use) if folder is None else self._part_of_volume(use, folder)
-            mount |= {"Target": str(use.target), "ProjectPath": use.path}
-            mount |= {"ReadOnly": True} if use.read_only else {}
+            mount |= {"Target": str(use.target), "ProjectPath": use.path, **omit_zero(ReadOnly=use.read_only)}
             mounts = mounts_of(self._services[use.service])
             if outer is None:
                 mounts[[PurePosixPath(old["Target"]) for old in mounts].index(use.target)] = mount
@@ -134,7 +135,7 @@ class Conversion:
     def _is_absent(self, use: Use) -> bool:
         return use.content is Content.MISSING and all(item.outer != use for item in self._placed)
 
-    def _copy(self, use: Use) -> tuple[Json, str]:
+    def _copy(self, use: Use) -> tuple[api.Mount, str]:
         """Return the mount of a copy, and what it means."""
         root, points = Path(use.source), self._mount_points(use, use.source)
         if self._is_absent(use):
@@ -153,17 +154,21 @@ class Conversion:
         source = f"/{CLUSTER_REGISTRY}/{volume_name(self._stack, use.path)}"
         # Tasks share the files, so `Z` would lock all but one out.
         relabels = self._binds[use].section.section("bind").text("selinux")
-        options = {"BindOptions": {"SELinux": "z"}} if relabels else {}
+        options: api.Mount = {"BindOptions": {"SELinux": "z"}} if relabels else {}
         return {"Type": "bind", "Source": source, "Files": files, **options}, meaning
 
-    def _part_of_volume(self, use: Use, folder: PurePosixPath) -> tuple[Json, str]:
+    def _part_of_volume(self, use: Use, folder: PurePosixPath) -> tuple[api.Mount, str]:
         if folder not in self._volumes:
             self._volumes[folder] = self._volume(folder)
         labels, files, meaning = self._volumes[folder]
         subpath = self._subpath(use, folder)
-        options = {"NoCopy": True, "Labels": labels} | ({"Subpath": subpath} if subpath else {})
-        mount = {"Type": "volume", "Source": self._name(folder), "VolumeOptions": options}
-        mount |= {"Files": files} if files else {}
+        options: api.VolumeOptions = {"NoCopy": True, "Labels": labels, **omit_zero(Subpath=subpath)}
+        mount: api.Mount = {
+            "Type": "volume",
+            "Source": self._name(folder),
+            "VolumeOptions": options,
+            **omit_zero(Files=files),
+        }
         return mount, meaning if use.source == folder else f"{subpath} in {meaning}"
 
     def _volume(self, folder: PurePosixPath) -> tuple[dict[str, str], str, str]:
@@ -303,20 +308,19 @@ def _is_empty(folder: str | PurePosixPath) -> bool:
         return False
 
 
-def _targets_of(service: Json) -> dict[PurePosixPath, bool | None]:
+def _targets_of(service: api.ServiceSpec) -> dict[PurePosixPath, bool | None]:
     """Return whether a folder is mounted at each target; None if this is unknown."""
     targets = {PurePosixPath(item["Target"]): None if item["Type"] == "bind" else True for item in mounts_of(service)}
-    container = service["TaskTemplate"]["ContainerSpec"]
-    for kind, folder in (("Secrets", "/run/secrets"), ("Configs", "/")):
-        targets |= {PurePosixPath(folder, item["File"]["Name"]): False for item in container.get(kind) or ()}
+    for noun, item in file_references(service):
+        targets[PurePosixPath("/run/secrets" if noun == "secret" else "/", item["File"]["Name"])] = False
     return targets
 
 
-def _is_global(mode: Json) -> bool:
+def _is_global(mode: api.Mode) -> bool:
     return "Global" in mode or "GlobalJob" in mode
 
 
-def _has_replicas(mode: Json) -> bool:
+def _has_replicas(mode: api.Mode) -> bool:
     counts = (mode.get("Replicated") or {}).get("Replicas"), (mode.get("ReplicatedJob") or {}).get("TotalCompletions")
     return any(count and count > 1 for count in counts)
 

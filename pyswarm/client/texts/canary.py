@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from core.settings.canary import valid_canary
 from core.settings.routes import valid_routes
 from core.units import format_duration
-from pyswarm.client.connection import Json
+from pyswarm.common import api
 
 
-def progress_of(canary: Json) -> str:
+def progress_of(canary: api.Canary) -> str:
     """Return the step and its counts in one short line. `canary` is the field `Canary` of a service."""
     step = f"canary {canary['Step']}/{len(canary['Steps'])}"
     if "StepStartedAt" not in canary:
@@ -20,7 +20,7 @@ def progress_of(canary: Json) -> str:
     return f"{step} at {canary['Share']}%: {canary['Errors']} of {canary['Requests']} requests failed{old}{aborts}"
 
 
-def planned_steps(current: Json, desired: Json) -> Iterator[str]:
+def planned_steps(current: api.ServiceSpec, desired: api.ServiceSpec) -> Iterator[str]:
     """Yield a line with the steps in which new tasks would replace those of the spec `current`, if there are steps."""
     settings = valid_canary(desired.get("Labels") or {})
     if settings is not None and valid_routes(current.get("Labels") or {}):

@@ -2,35 +2,35 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from pyswarm.client.connection import Json
+from pyswarm.common import api
 
 ERROR, WARNING, PROGRESS, NOTE = "error", "warning", "progress", "note"
 VOLUME = "volume"
 _INDENT = "    "
 
 
-def findings_of(explanation: Json) -> list[Json]:
+def findings_of(response: api.Findings | api.Explanation | api.ReleasedService | None) -> list[api.Finding]:
     """Return the findings in a response of the API, the most severe first."""
-    return list(explanation.get("Findings") or ())
+    return list(response.get("Findings") or ()) if response else []
 
 
-def problems_in(findings: Iterable[Json]) -> list[Json]:
+def problems_in(findings: Iterable[api.Finding]) -> list[api.Finding]:
     """Return the errors and warnings."""
     return [item for item in findings if item["Severity"] in (ERROR, WARNING)]
 
 
-def attention(problems: Sequence[Json]) -> str:
+def attention(problems: Sequence[api.Finding]) -> str:
     """Return the end of a sentence about a service whose tasks run although it has `problems`."""
     is_about_volumes = all(item["Kind"] == VOLUME for item in problems)
     return "but its volumes need attention" if is_about_volumes else "but it needs attention"
 
 
-def lines_of(finding: Json) -> list[str]:
+def lines_of(finding: api.Finding) -> list[str]:
     """Return the finding's message, and then indented lines with its details and its remedy."""
     return [finding["Message"], *indented([*finding.get("Details", ()), *filter(None, [finding.get("Remedy")])])]
 
 
-def labelled(findings: Iterable[Json]) -> Iterator[str]:
+def labelled(findings: Iterable[api.Finding]) -> Iterator[str]:
     """Yield the lines of the findings. Errors and warnings begin with `ERROR:` and `WARNING:`."""
     for finding in findings:
         message, *rest = lines_of(finding)

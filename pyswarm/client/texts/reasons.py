@@ -2,14 +2,14 @@
 
 from collections.abc import Collection, Sequence
 
-from pyswarm.client.connection import Json
 from pyswarm.client.texts.findings import indented, lines_of
+from pyswarm.common import api
 
 _MAX_HINTS = 5
 _MAX_HOSTS = 3
 
 
-def reasons(findings: Sequence[Json], explanation: Json) -> list[str]:
+def reasons(findings: Sequence[api.Finding], explanation: api.Explanation | None) -> list[str]:
     """Return the first finding's message, and then indented lines with all else about the findings.
 
     `explanation` is the API's response to `explain`. Return an empty list if there are no findings.
@@ -23,8 +23,10 @@ def reasons(findings: Sequence[Json], explanation: Json) -> list[str]:
     return lines
 
 
-def objections(explanation: Json) -> list[str]:
+def objections(explanation: api.Explanation | None) -> list[str]:
     """Return why nodes cannot run a task, each reason with its nodes. Nodes with the fewest objections come first."""
+    if explanation is None:
+        return []
     found: dict[str, list[str]] = {}
     for node in sorted(explanation.get("Nodes", ()), key=lambda node: len(node["Objections"])):
         for reason in (reason for item in node["Objections"] for reason in item["Reasons"]):

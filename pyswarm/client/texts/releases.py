@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from core.clock import SECOND
 from core.settings.releases import Action, Cause, Progress, Spared, State
 from core.units import format_duration
-from pyswarm.client.connection import Json
 from pyswarm.client.formatting import seconds_of
+from pyswarm.common import api
 
 _SHORT_COMMIT = 7
-_SPARED = {
+_SPARED: dict[str, str] = {
     Spared.ONE_SHOT: "a one-shot service",
     Spared.FIRST_RELEASE: "it has no earlier release",
     Spared.PAUSED: "its failure_action is pause",
@@ -17,33 +17,34 @@ _SPARED = {
 }
 
 
-def changed_services(release: Json) -> list[Json]:
+def changed_services(release: api.Release | None) -> list[api.ReleasedService]:
     """Return the entries of the services that the release creates, updates, runs or removes."""
-    return [item for item in release.get("Services", ()) if item["Action"] not in (Action.KEEP, Action.SKIP)]
+    services = release.get("Services", ()) if release else ()
+    return [item for item in services if item["Action"] not in (Action.KEEP, Action.SKIP)]
 
 
-def commit_of(release: Json) -> str:
+def commit_of(release: api.Release) -> str:
     """Return the short commit, with `-dirty` if its files had changes; an empty string if there is no commit."""
     return str(release.get("Commit", ""))[:_SHORT_COMMIT] + ("-dirty" if release.get("Dirty") else "")
 
 
-def author_of(release: Json) -> str:
+def author_of(release: api.Release) -> str:
     """Return the user and the machine that have sent the release."""
     return "@".join(filter(None, (release.get("ClientUser"), release.get("ClientHost")))) or release.get("By", "")
 
 
-def message_of(release: Json) -> str:
+def message_of(release: api.Release) -> str:
     """Return the user's message in one line. A rollback without one gets a description."""
     return " ".join(release.get("Message", "").split()) or _rollback_of(release).capitalize()
 
 
-def _rollback_of(release: Json) -> str:
+def _rollback_of(release: api.Release) -> str:
     if release.get("RollbackTo"):
         return f"rollback to release {release['RollbackTo']}"
     return f"rollback to before release {release['Undoes']}" if release.get("Undoes") else ""
 
 
-def heading(release: Json) -> str:
+def heading(release: api.Release) -> str:
     """Return a line like `Release 8 of shop, commit 3fa9c1d: 2 services change, 4 are unchanged`."""
     changed = len(changed_services(release))
     kept = sum(item["Action"] == Action.KEEP for item in release["Services"])
@@ -53,7 +54,7 @@ def heading(release: Json) -> str:
     return f"Release {release['Number']} of {release['Stack']}{source and f', {source}'}: {counts}"
 
 
-def progress_of(item: Json) -> str:
+def progress_of(item: api.ReleasedService) -> str:
     """Return how far a release has come with one of its services."""
     tasks = f"{item.get('Running', 0)} out of {item.get('Desired', 0)} tasks"
     match item["Progress"]:
@@ -69,14 +70,14 @@ def progress_of(item: Json) -> str:
             return "removed"
         case Progress.DONE:
             return "complete" if item.get("OneShot") else "converged"
-    return str(item["Progress"])
+    return item["Progress"]
 
 
-def cause_of(cause: Json) -> str:
+def cause_of(cause: api.ReleaseCause) -> str:
     return ": ".join(filter(None, (cause.get("Service"), cause["Message"])))
 
 
-def ending(release: Json) -> Iterator[str]:
+def ending(release: api.Release) -> Iterator[str]:
     """Yield the lines that say how a release has ended, and which state the stack has."""
     stack, name = release["Stack"], f"Release {release['Number']}"
     if release["State"] == State.SUCCEEDED:

@@ -3,13 +3,19 @@
 from collections.abc import Iterator, Sequence
 
 from core.host_addresses import with_address
-from pyswarm.client.connection import Json
+from pyswarm.common import api
 
 
-def mode_and_replicas(found: Json) -> tuple[str, str]:
+def task_counts(service: api.Service) -> tuple[int, int, int]:
+    """Return the numbers of running, desired and completed tasks in Docker's field `ServiceStatus`."""
+    counts = service.get("ServiceStatus") or {}
+    return counts.get("RunningTasks", 0), counts.get("DesiredTasks", 0), counts.get("CompletedTasks", 0)
+
+
+def mode_and_replicas(found: api.Service) -> tuple[str, str]:
     """Return the columns MODE and REPLICAS, such as `replicated` and `2/3 (max 1 per node)`."""
-    mode, status = found["Spec"]["Mode"], found.get("ServiceStatus") or {}
-    running, desired, completed = (status.get(f"{key}Tasks", 0) for key in ("Running", "Desired", "Completed"))
+    mode = found["Spec"]["Mode"]
+    running, desired, completed = task_counts(found)
     count = f"{running}/{desired}"
     if "ReplicatedJob" in mode:
         return "replicated job", f"{count} ({completed}/{mode['ReplicatedJob']['TotalCompletions']} completed)"
@@ -21,14 +27,14 @@ def mode_and_replicas(found: Json) -> tuple[str, str]:
     return "replicated", f"{count} (max {max_per_node} per node)" if max_per_node else count
 
 
-def port_ranges(ports: Sequence[Json]) -> Iterator[str]:
+def port_ranges(ports: Sequence[api.Port]) -> Iterator[str]:
     """Yield the ingress ports, with consecutive ports as a range: `*:8080-8081->80-81/tcp`, `*:9000-9001->80/tcp`."""
     ingress = [port for port in ports if port.get("PublishMode", "ingress") == "ingress"]
     for address in sorted({port.get("HostIP", "") for port in ingress}):
         yield from _ranges_on(address, [port for port in ingress if port.get("HostIP", "") == address])
 
 
-def _ranges_on(address: str, ports: Sequence[Json]) -> Iterator[str]:
+def _ranges_on(address: str, ports: Sequence[api.Port]) -> Iterator[str]:
     runs: list[list[tuple[str, int, int]]] = []
     for protocol, published, target in sorted((p["Protocol"], p["PublishedPort"], p["TargetPort"]) for p in ports):
         if runs and _extends(runs[-1], protocol, published, target):
@@ -52,6 +58,6 @@ def _span(first: int, last: int) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
-def task_name(task: Json, service: str) -> str:
+def task_name(task: api.BaseTask, service: str) -> str:
     """Return `web.1`, or `web.<node id>` for a global service."""
     return f"{service}.{task.get('Slot') or task.get('NodeID', '')}"

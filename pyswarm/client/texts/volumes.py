@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from core.settings.volumes import BackupState
 from core.words import shortened
-from pyswarm.client.connection import Json
 from pyswarm.client.formatting import ago
+from pyswarm.common import api
 
 UNCHECKED = "not checked"
 _NODE_STATES = {"down": "node down", "drain": "node drained", "removed": "node removed", "": "no node"}
@@ -13,17 +13,17 @@ _LONGEST_NODE_LIST = 200
 """The maximum length of a list of nodes, in bytes."""
 
 
-def is_active(transfer: Json | None) -> bool:
+def is_active(transfer: api.Transfer | None) -> bool:
     """Return whether a move or restore is in progress."""
     return transfer is not None and transfer["Step"] not in ("done", "failed")
 
 
-def status_of(volume: Json) -> str:
+def status_of(volume: api.Volume) -> str:
     if not volume["Bound"]:
         return "not bound"
     if volume["Removing"]:
         return "removing"
-    if is_active(transfer := volume.get("Transfer")):
+    if (transfer := volume.get("Transfer")) and is_active(transfer):
         return f"{'moving to' if transfer['Kind'] == 'move' else 'restoring on'} {transfer['Hostname']}"
     if not volume["NodeState"] and transfer is not None and transfer["Step"] == "failed":
         return "restore failed"
@@ -34,7 +34,7 @@ def status_of(volume: Json) -> str:
     return "in use" if volume["Services"] else "unused"
 
 
-def age_of_copy(runs: Json | None, now: float) -> str:
+def age_of_copy(runs: api.Runs | None, now: float) -> str:
     """Return the age of the newest backup or standby copy. `runs` is the volume's field Backup or Standby."""
     if runs is None:
         return "-"
@@ -42,19 +42,20 @@ def age_of_copy(runs: Json | None, now: float) -> str:
     return f"{age} ({flaw})" if (flaw := flaw_of_copy(runs)) else age
 
 
-def flaw_of_copy(runs: Json) -> str:
+def flaw_of_copy(runs: api.Runs) -> str:
     """Return why the newest backup or standby copy cannot be relied on, such as `failed`; else an empty string."""
-    check = runs.get("Check") or {}
+    check = runs.get("Check")
+    state, writer = (check["State"], check.get("Writer")) if check else ("", "")
     flaws = {
         "failed": runs.get("Error"),
-        f"only {check.get('Writer')} can read it": check.get("State") == BackupState.UNREADABLE,
+        f"only {writer} can read it": state == BackupState.UNREADABLE,
         "overdue": runs["Overdue"],
-        UNCHECKED: check.get("State") == BackupState.UNCHECKED,
+        UNCHECKED: state == BackupState.UNCHECKED,
     }
     return next((text for text, applies in flaws.items() if applies), "")
 
 
-def readability_of(check: Json) -> str:
+def readability_of(check: api.BackupCheck) -> str:
     """Return whether other nodes can read the newest backup. `check` is the field Check of the volume's Backup."""
     if check["State"] == BackupState.UNCHECKED:
         needs = "this needs restic and pyswarm 0.4 on another node, and this version on all managers"
@@ -64,7 +65,7 @@ def readability_of(check: Json) -> str:
     return f"by {check['Reader']}" if check["Reader"] else f"without {check['Writer']}"
 
 
-def set_aside(volume: Json) -> str:
+def set_aside(volume: api.Volume) -> str:
     """Return what becomes of a volume's data after other data has taken its place. `volume` was read before."""
     place = "the earlier node " * (volume["NodeState"] == "removed") + volume["Hostname"]
     when = {"down": " when the node is back", "removed": " if that node joins again"}.get(volume["NodeState"], "")
@@ -74,7 +75,7 @@ def set_aside(volume: Json) -> str:
     )
 
 
-def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:
+def kept_volumes(volumes: Sequence[api.Volume]) -> Iterator[str]:
     """Yield a line for each volume that stays after the removal of its services."""
     for name in sorted({volume["Name"] for volume in volumes}):
         hosts = sorted(volume["Hostname"] for volume in volumes if volume["Name"] == name)

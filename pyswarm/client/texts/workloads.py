@@ -6,10 +6,10 @@ from core.clock import SECOND
 from core.settings.autoscale import LABEL as AUTOSCALE
 from core.settings.cron import time_in_zone, valid_cron
 from core.units import format_duration
-from pyswarm.client.connection import Json
 from pyswarm.client.formatting import ago, seconds_of
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import group_of, is_cron_job, main_of
+from pyswarm.common import api
 
 
 def zoned_time(moment: str, timezone: str = "UTC") -> str:
@@ -17,7 +17,7 @@ def zoned_time(moment: str, timezone: str = "UTC") -> str:
     return time_in_zone(int(seconds_of(moment)) * SECOND, timezone)
 
 
-def schedule_line(service: Json) -> str:
+def schedule_line(service: api.Service) -> str:
     """Return the next three times of a cron job. It ends a command in place of a wait."""
     cron, name = service["Cron"], service["Spec"]["Name"]
     times = ", ".join(zoned_time(moment, cron["Timezone"]) for moment in cron["NextTimes"])
@@ -25,7 +25,7 @@ def schedule_line(service: Json) -> str:
     return now + (f"The schedule of {name} is paused" if cron["Paused"] else f"Next runs of {name}: {times}")
 
 
-def replicas_remark(service: Json) -> str:
+def replicas_remark(service: api.Service) -> str:
     """Return what `service ls` shows after the number of tasks; an empty string for an ordinary service."""
     if cron := service.get("Cron"):
         last = f"last run {_result(cron['Run'])}" if "Run" in cron else "no run yet"
@@ -39,7 +39,7 @@ def replicas_remark(service: Json) -> str:
     return main and f"sidecar of {main}"
 
 
-def pretty_workload(service: Json, sidecars: Sequence[str], now: float) -> Iterator[str]:
+def pretty_workload(service: api.Service, sidecars: Sequence[str], now: float) -> Iterator[str]:
     """Yield the lines of `inspect --pretty`. `sidecars` are the names of the service's sidecars."""
     if "Cron" in service:
         yield from _pretty_cron(service["Cron"])
@@ -55,7 +55,7 @@ def pretty_workload(service: Json, sidecars: Sequence[str], now: float) -> Itera
         yield f"Sidecars:\t{', '.join(sidecars)}"
 
 
-def planned_role(spec: Json, existing: Mapping[str, Json]) -> Iterator[str]:
+def planned_role(spec: api.ServiceSpec, existing: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
     """Yield the lines of `stack plan` for a new service. `existing` has the stack's present specs by name."""
     labels, main = spec["Labels"], main_of(spec)
     if cron := valid_cron(labels):
@@ -68,7 +68,9 @@ def planned_role(spec: Json, existing: Mapping[str, Json]) -> Iterator[str]:
         yield f"sidecar of {main}" + (f": restarts the tasks of {main}" if is_running else "")
 
 
-def planned_effect(current: Json, desired: Json, specs: Mapping[str, Json], restarts: bool) -> str:
+def planned_effect(
+    current: api.ServiceSpec, desired: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec], restarts: bool
+) -> str:
     """Return what an update does to tasks, or an empty string for an ordinary service.
 
     `specs` has the stack's specs after the change. `restarts` is whether an ordinary service's tasks would restart.
@@ -86,23 +88,27 @@ def planned_effect(current: Json, desired: Json, specs: Mapping[str, Json], rest
     return f"restarts its tasks, and those of {', '.join(others)}" if restarts and others else ""
 
 
-def _pretty_cron(cron: Json) -> Iterator[str]:
+def _pretty_cron(cron: api.Cron) -> Iterator[str]:
     zone = cron["Timezone"]
     yield "Cron:"
     yield f" Schedule:\t{cron['Schedule']} ({zone})"
     yield f" Next runs:\t{', '.join(zoned_time(moment, zone) for moment in cron['NextTimes']) or 'none, paused'}"
-    for heading, field in (("Last run", "Run"), ("Last success", "LastSuccess"), ("Last failure", "LastFailure")):
-        if run := cron.get(field):
+    for kind, run in (
+        ("run", cron.get("Run")),
+        ("success", cron.get("LastSuccess")),
+        ("failure", cron.get("LastFailure")),
+    ):
+        if run:
             message = f": {run['Message']}" if run.get("Message") else ""
-            yield f" {heading}:\t{zoned_time(run['ScheduledAt'], zone)}, {_result(run)}{message}"
-    for field in ("Skipped", "Missed"):
-        if dropped := cron.get(field):
-            yield f" Last {field.lower()}:\t{zoned_time(dropped['Last'], zone)}, because {dropped['Reason']}"
+            yield f" Last {kind}:\t{zoned_time(run['ScheduledAt'], zone)}, {_result(run)}{message}"
+    for kind, dropped in (("skipped", cron.get("Skipped")), ("missed", cron.get("Missed"))):
+        if dropped:
+            yield f" Last {kind}:\t{zoned_time(dropped['Last'], zone)}, because {dropped['Reason']}"
 
 
-def _is_running(cron: Json) -> bool:
-    return bool(cron.get("Run", {}).get("Result") == "running")
+def _is_running(cron: api.Cron) -> bool:
+    return cron.get("Run", {}).get("Result") == "running"
 
 
-def _result(run: Json) -> str:
-    return str(run["Result"]).replace("-", " ")
+def _result(run: api.CronRun) -> str:
+    return run["Result"].replace("-", " ")

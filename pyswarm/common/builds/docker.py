@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from core.docker.image_archive import BlobFolder, SavedImage, read_archive
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
+from pyswarm.common import api
 from pyswarm.common.builds.push_endpoint import PushEndpoint, StoredSize, push_endpoint
 from pyswarm.common.builds.recipe import Recipe, Sources, build_arguments
 
@@ -54,8 +54,9 @@ class Docker:
             raise FailedPrecondition(f"the Docker Engine runs {system} containers: switch it to Linux containers")
         return name
 
-    def inspect(self, image: str) -> Any:
-        return json.loads(self.run("image", "inspect", "--", image))[0]
+    def inspect(self, image: str) -> api.EngineImage:
+        found: list[api.EngineImage] = json.loads(self.run("image", "inspect", "--", image))
+        return found[0]
 
     def build(self, recipe: Recipe, sources: Sources, tags: Sequence[str], output: Output) -> str:
         """Build an image, and return its id. Remove the earlier image of the first tag if nothing else uses it."""
@@ -76,7 +77,7 @@ class Docker:
             variables |= {"DOCKER_BUILDKIT": str(int(has_buildkit)), "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
             self._follow([program, "build", *own, *_supported(arguments, known, output)], variables, output)
             try:
-                built = str(self.inspect(Path(folder, "id").read_text().strip())["Id"])
+                built = self.inspect(Path(folder, "id").read_text().strip())["Id"]
             except FailedPrecondition:  # with the containerd store, buildx writes a digest that is not the image's id
                 built = self.inspect(tags[0])["Id"]
         if earlier and earlier != built:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from core.errors import InvalidArgument
 from manager.control.api import Filters
 from manager.control.filters import has_labels
-from pyswarm.daemon.wire.json_types import Json
+from pyswarm.common import api
 from pyswarm.daemon.wire.kinds import SHOWN
 
 SWARM, LOCAL = "swarm", "local"
@@ -39,7 +39,7 @@ class EventFilter:
             types is None or any(one in _BOTH or (one in _OF_CLUSTER) is (scope == SWARM) for one in types)
         )
 
-    def passes(self, event: Json) -> bool:
+    def passes(self, event: api.Event) -> bool:
         """Return whether the event matches all filters."""
         tests: Mapping[str, Callable[[Sequence[str]], bool]] = {
             "type": lambda values: event["Type"] in values,
@@ -53,6 +53,6 @@ class EventFilter:
         )
 
 
-def _matches_actor(event: Json, kind: str, values: Sequence[str]) -> bool:
+def _matches_actor(event: api.Event, kind: str, values: Sequence[str]) -> bool:
     names = (event["Actor"]["ID"], event["Actor"]["Attributes"].get("name", ""))
     return event["Type"] == kind and any(name.startswith(tuple(values)) for name in names)

@@ -13,7 +13,7 @@ from manager.control.api import ControlApi, Filters
 from manager.streams.node_streams import Streams
 from proto.streams_pb2 import StreamRequest
 from proto.usage_pb2 import UsageReport, UsageRequest
-from pyswarm.daemon.wire.json_types import Json
+from pyswarm.common import api
 from pyswarm.daemon.wire.usage import show_usage
 
 _REPORT_TIMEOUT = 5.0
@@ -50,7 +50,7 @@ class ClusterUsage:
         """The reasons why nodes have no report."""
         self._changed = asyncio.Event()
 
-    async def results(self) -> AsyncGenerator[Json, None]:
+    async def results(self) -> AsyncGenerator[api.Stats, None]:
         """Yield a result in each interval. Before the first result, raise the errors
         of calls to the cluster. Later, only log them."""
         service_ids = [(await self._control.get_service(ref)).id for ref in self._filters.get("service", ())]

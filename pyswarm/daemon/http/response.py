@@ -2,13 +2,12 @@
 
 import asyncio
 from collections.abc import Callable, Hashable, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from aiohttp import web
 
 from core.logs import logger
 from pyswarm.common.http import JSON, as_json
-from pyswarm.daemon.wire.json_types import Json
 
 MAX_CACHE_BYTES = 32 << 20
 _BATCH = 100
@@ -19,7 +18,7 @@ T = TypeVar("T")
 log = logger("pyswarm.engineapi")
 
 
-async def list_response(request: web.Request, items: Sequence[T], show: Callable[[T], Any]) -> web.StreamResponse:
+async def list_response(request: web.Request, items: Sequence[T], show: Callable[[T], object]) -> web.StreamResponse:
     """Send a JSON list. A long list is converted and sent in batches, because it would delay heartbeats otherwise."""
     if len(items) <= _BATCH:
         return web.Response(body=b"[" + _join(items, show) + b"]", headers=JSON)
@@ -35,7 +34,7 @@ async def list_response(request: web.Request, items: Sequence[T], show: Callable
     return response
 
 
-def _join(items: Sequence[T], show: Callable[[T], Any]) -> bytes:
+def _join(items: Sequence[T], show: Callable[[T], object]) -> bytes:
     return b",".join([as_json(show(item)) for item in items])
 
 
@@ -62,7 +61,7 @@ class JsonCache:
         self._bytes = 0
         self._entries: dict[Hashable, _Entry] = {}
 
-    def get(self, key: Hashable, item: object, make: Callable[[], Json], context: object = None) -> bytes:
+    def get(self, key: Hashable, item: object, make: Callable[[], object], context: object = None) -> bytes:
         """Return the JSON of `item`. Call `make` if the last call with this `key` had another `item` or `context`.
 
         `context` is all other data on which the JSON depends.

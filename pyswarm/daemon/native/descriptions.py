@@ -6,8 +6,9 @@ from collections.abc import Iterable, Mapping
 from core.clock import SECOND
 from core.model import MountType, Resources
 from pyswarm.common.durations import duration_in_words
+from pyswarm.common.json_objects import omit_none
 from pyswarm.daemon.wire.container import show_health
-from pyswarm.daemon.wire.json_types import Json, omit_none, show_time
+from pyswarm.daemon.wire.json_types import Json, show_time
 from pyswarm.daemon.wire.mounts import show_mount
 from worker.executor.labels import task_labels
 from worker.executor.native.confinement.process import command_of

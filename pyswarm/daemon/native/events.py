@@ -7,12 +7,12 @@ from contextlib import suppress
 from aiohttp import web
 
 from core.clock import SECOND
+from pyswarm.common import api
 from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.api.event_filter import LOCAL, EventFilter
 from pyswarm.daemon.http.request import filters, moment
 from pyswarm.daemon.native.descriptions import labels_of
 from pyswarm.daemon.native.lookup import backend_of, current_backend
-from pyswarm.daemon.wire.json_types import Json
 from worker.executor.native.container import NativeContainer
 
 _MOST_WAITING = 10_000
@@ -24,7 +24,7 @@ async def events(request: web.Request) -> web.StreamResponse:
     """Send the containers' recent events from `since`, and new ones until `until` or until the node leaves."""
     backend, wanted = await backend_of(request), EventFilter(filters(request))
     since, until = moment(request, "since"), moment(request, "until")
-    waiting: asyncio.Queue[Json] = asyncio.Queue()
+    waiting: asyncio.Queue[api.Event] = asyncio.Queue()
 
     def add(container: NativeContainer, action: str, at: int = 0) -> None:
         event = _event(container, action, at or time.time_ns(), backend.settings.cluster_id)
@@ -54,7 +54,7 @@ async def events(request: web.Request) -> web.StreamResponse:
         backend.containers.listeners.discard(add)
 
 
-def _event(container: NativeContainer, action: str, at: int, cluster_id: str) -> Json:
+def _event(container: NativeContainer, action: str, at: int, cluster_id: str) -> api.Event:
     image = container.task.spec.container.image
     attributes = {**labels_of(container, cluster_id), "image": image, "name": container.name}
     if action == "die":

@@ -184,7 +184,7 @@ async def _body(request: web.Request) -> tuple[Fields, Sequence[int]]:
     """Return the request's fields, and its terminal's height and width if it has them."""
     body = parse_json(await request.read() or b"{}", "the request body")
     fields = Fields(body)
-    if not is_size(size := body.get("ConsoleSize")):
+    if not is_size(size := body.get("ConsoleSize") if isinstance(body, dict) else None):
         raise InvalidArgument("ConsoleSize must be [HEIGHT, WIDTH]")
     return fields, size or ()
 

@@ -185,10 +185,11 @@ def _requested(network: Network, endpoint: Json) -> Iterator[NetworkAddress]:
 async def _find(request: web.Request, attachments: Attachments, ref: str) -> Network | None:
     """Return the cluster's attachable network `ref`, if there is one."""
     local = await find_engine_network(request, ref)
-    if local is not None and LABEL not in (local.get("Labels") or {}):
+    labels = (local.get("Labels") if local else None) or {}
+    if local is not None and LABEL not in labels:
         return None
     try:
-        return await attachments.find_network(ref if local is None else local["Labels"][LABEL])
+        return await attachments.find_network(ref if local is None else labels[LABEL])
     except NotFound:
         if local is None:
             await refuse_unknown_network(request, ref)

@@ -10,9 +10,10 @@ from aiohttp import web
 
 from core.docker.engine_swarm import owns_network
 from manager.control.api import Filters
+from pyswarm.common import api
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import ENGINE
-from pyswarm.daemon.wire.json_types import ZERO_TIME, Json
+from pyswarm.daemon.wire.json_types import ZERO_TIME
 from pyswarm.daemon.wire.network_references import network_id
 from worker.engine_calls.local_engine import EngineGone
 from worker.network.engine import LABEL
@@ -21,7 +22,7 @@ _TIMEOUT = 3.0
 """The maximum time for a request to the engine, in seconds."""
 
 
-def _network(name: str, driver: str) -> Json:
+def _network(name: str, driver: str) -> api.Network:
     return {
         "Name": name,
         "Id": network_id(name),
@@ -49,7 +50,7 @@ Each engine generates its own ids for these networks. The ids in this list are t
 """
 
 
-async def list_engine_networks(request: web.Request, wanted: Filters) -> list[Json]:
+async def list_engine_networks(request: web.Request, wanted: Filters) -> list[api.Network]:
     """Return the engine's networks, except Docker Swarm's and those that connect this node to the cluster's.
 
     If the engine does not answer, return the networks that every engine has.
@@ -60,13 +61,13 @@ async def list_engine_networks(request: web.Request, wanted: Filters) -> list[Js
     return [network for network in found if LABEL not in (network.get("Labels") or {}) and not owns_network(network)]
 
 
-async def find_engine_network(request: web.Request, ref: str) -> Json | None:
+async def find_engine_network(request: web.Request, ref: str) -> api.Network | None:
     """Return the engine's network with this name or id, or None. Docker Swarm's networks do not count."""
-    found: Json | None = await read_engine(request, f"/networks/{quote(ref, safe='')}")
+    found: api.Network | None = await read_engine(request, f"/networks/{quote(ref, safe='')}")
     return None if found is None or owns_network(found) else found
 
 
-async def local_containers(request: web.Request, cluster_network: str) -> Json | None:
+async def local_containers(request: web.Request, cluster_network: str) -> dict[str, dict[str, str]] | None:
     """Return this node's containers in a network of the cluster. Return None if the node does not use the network."""
     labelled = json.dumps({"label": [f"{LABEL}={cluster_network}"]})
     for network in await read_engine(request, f"/networks?{urlencode({'filters': labelled})}") or ():
@@ -93,7 +94,7 @@ async def read_engine(request: web.Request, path: str) -> Any:
     return found if engine_response.status == 200 else None
 
 
-def matches(network: Json, wanted: Filters) -> bool:
+def matches(network: api.Network, wanted: Filters) -> bool:
     """Return whether the network matches all filters.
 
     A filter for name or id also matches if its value is only a part of the network's name or id.

@@ -7,6 +7,7 @@ from aiohttp import web
 
 from core.docker import engine_swarm
 from core.errors import FailedPrecondition
+from pyswarm.common import api
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.proxy.engine_networks import read_engine
@@ -27,7 +28,7 @@ def without_swarm_containers(body: bytes) -> bytes:
     return body if len(kept) == len(listed) else json.dumps(kept).encode() + b"\n"
 
 
-def is_swarm_event(event: Json) -> bool:
+def is_swarm_event(event: api.Event) -> bool:
     """Return whether a local event of the engine is about a container or an overlay network of Swarm."""
     attributes = (event.get("Actor") or {}).get("Attributes") or {}
     if event.get("Type") == "network":

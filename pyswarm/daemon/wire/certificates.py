@@ -8,18 +8,14 @@ from core.model import Certificate
 from core.model.certificates import OWN
 from manager.routing.certificates.choice import expires_soon
 from manager.routing.certificates.pem import leaf_of
-from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
+from pyswarm.daemon.wire.json_types import optional_time, show_meta
 
 
-def show_certificate(certificate: Certificate, users: Sequence[str], now: int) -> Json:
+def show_certificate(certificate: Certificate, users: Sequence[str], now: int) -> api.Certificate:
     """Return the JSON of a certificate. `users` are the names of the services whose routes need it."""
     is_renewed = certificate.is_used and certificate.spec.issuer != OWN
-    times = omit_zero(
-        NotBefore=certificate.not_before,
-        NotAfter=certificate.not_after,
-        RenewAt=is_renewed and certificate.renew_at,
-        NextAttempt=is_renewed and certificate.next_attempt,
-    )
     leaf = leaf_of(certificate.chain) if certificate.chain else None
     return {
         **show_meta(certificate.id, certificate.meta),
@@ -28,7 +24,12 @@ def show_certificate(certificate: Certificate, users: Sequence[str], now: int) -
         "State": state_of(certificate, now),
         "Hosts": list(certificate.names),
         "UsedBy": list(users),
-        **{name: show_time(time) for name, time in times.items()},
+        **omit_zero(
+            NotBefore=optional_time(certificate.not_before),
+            NotAfter=optional_time(certificate.not_after),
+            RenewAt=is_renewed and optional_time(certificate.renew_at),
+            NextAttempt=is_renewed and optional_time(certificate.next_attempt),
+        ),
         "SignedBy": leaf.issuer.rfc4514_string() if leaf else "",
         "Fingerprint": leaf.fingerprint(hashes.SHA256()).hex() if leaf else "",
         "Directory": certificate.directory,

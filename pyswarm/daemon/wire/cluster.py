@@ -8,8 +8,10 @@ from core.model import Cluster, ClusterSpec
 from core.ports import DATA_PATH_PORT
 from core.settings.volumes import parse_policy
 from manager.control.api import Rotations
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import UINT64_MAX, Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, sorted_by_key
+from pyswarm.daemon.wire.json_types import Json, show_meta, sorted_by_key
 from pyswarm.daemon.wire.task_spec import read_log_driver, show_log_driver
 from pyswarm.daemon.wire.tls import show_cluster_tls
 
@@ -105,7 +107,7 @@ def _read_authority(ca: Fields, base: ClusterSpec) -> tuple[ClusterSpec, Rotatio
     return spec, Rotations(root_cert=cert.encode(), root_key=key.encode())
 
 
-def show_cluster_spec(spec: ClusterSpec) -> Json:
+def show_cluster_spec(spec: ClusterSpec) -> api.ClusterSpec:
     return {
         "Name": spec.name,
         "Labels": sorted_by_key(spec.labels),
@@ -119,7 +121,7 @@ def show_cluster_spec(spec: ClusterSpec) -> Json:
         },
         "Dispatcher": {"HeartbeatPeriod": spec.heartbeat_period},
         "CAConfig": {"NodeCertExpiry": spec.node_cert_expiry, **omit_zero(ForceRotate=spec.force_rotate)},
-        "TaskDefaults": omit_none(LogDriver=spec.log_driver and show_log_driver(spec.log_driver)),
+        "TaskDefaults": omit_none(LogDriver=show_log_driver(spec.log_driver) if spec.log_driver else None),
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
         **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
         **omit_zero(EncryptNetworks=spec.encrypt_networks),
@@ -127,7 +129,7 @@ def show_cluster_spec(spec: ClusterSpec) -> Json:
     }
 
 
-def show_cluster(cluster: Cluster) -> Json:
+def show_cluster(cluster: Cluster) -> api.Cluster:
     """Return the cluster without its join tokens, for `docker info`."""
     return {
         **show_meta(cluster.id, cluster.meta),
@@ -141,7 +143,7 @@ def show_cluster(cluster: Cluster) -> Json:
     }
 
 
-def show_swarm(cluster: Cluster) -> Json:
+def show_swarm(cluster: Cluster) -> api.Swarm:
     """Return the cluster with its join tokens."""
     tokens = {"Worker": cluster.root_ca.worker_token, "Manager": cluster.root_ca.manager_token}
     return {**show_cluster(cluster), "JoinTokens": tokens}

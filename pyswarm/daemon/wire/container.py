@@ -16,8 +16,10 @@ from core.model import (
     Ulimit,
 )
 from core.settings.run_options import OPTIONS, Kind
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import INT64_MAX, Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, sorted_by_key
+from pyswarm.daemon.wire.json_types import sorted_by_key
 from pyswarm.daemon.wire.mounts import read_mount, show_mount
 from pyswarm.daemon.wire.privileges import read_privileges, show_privileges
 
@@ -69,7 +71,7 @@ def read_container(fields: Fields) -> ContainerSpec:
     )
 
 
-def show_container(spec: ContainerSpec) -> Json:
+def show_container(spec: ContainerSpec) -> api.ContainerSpec:
     """Return the spec without registry credentials."""
     return {
         **omit_zero(
@@ -83,7 +85,7 @@ def show_container(spec: ContainerSpec) -> Json:
             User=spec.user,
             Groups=list(spec.groups),
         ),
-        **omit_none(Privileges=spec.privileges and show_privileges(spec.privileges), Init=spec.init),
+        **omit_none(Privileges=show_privileges(spec.privileges) if spec.privileges else None, Init=spec.init),
         **omit_zero(
             StopSignal=spec.stop_signal,
             TTY=spec.tty,
@@ -93,10 +95,10 @@ def show_container(spec: ContainerSpec) -> Json:
         ),
         **omit_none(
             StopGracePeriod=spec.stop_grace_period,
-            Healthcheck=spec.health_check and show_health(spec.health_check),
+            Healthcheck=show_health(spec.health_check) if spec.health_check else None,
         ),
         **omit_zero(Hosts=list(spec.hosts)),
-        **omit_none(DNSConfig=spec.dns and _show_dns(spec.dns)),
+        **omit_none(DNSConfig=_show_dns(spec.dns) if spec.dns else None),
         **omit_zero(
             Secrets=[show_secret_reference(reference) for reference in spec.secrets],
             Configs=[show_config_reference(reference) for reference in spec.configs],
@@ -108,7 +110,7 @@ def show_container(spec: ContainerSpec) -> Json:
             CapabilityDrop=list(spec.cap_drop),
             Ulimits=[{"Name": ulimit.name, "Hard": ulimit.hard, "Soft": ulimit.soft} for ulimit in spec.ulimits],
             OomScoreAdj=spec.oom_score_adj,
-            RunOptions=spec.run_options and show_run_options(spec.run_options),
+            RunOptions=show_run_options(spec.run_options) if spec.run_options else None,
         ),
     }
 
@@ -126,7 +128,7 @@ def _read_health(fields: Fields | None) -> HealthCheck | None:
     )
 
 
-def show_health(check: HealthCheck) -> Json:
+def show_health(check: HealthCheck) -> api.Healthcheck:
     return omit_zero(
         Test=list(check.test),
         Interval=check.interval,
@@ -145,7 +147,7 @@ def _read_dns(fields: Fields | None) -> DNSConfig | None:
     )
 
 
-def _show_dns(dns: DNSConfig) -> Json:
+def _show_dns(dns: DNSConfig) -> api.DNSConfig:
     return omit_zero(Nameservers=list(dns.nameservers), Search=list(dns.search), Options=list(dns.options))
 
 
@@ -165,7 +167,7 @@ def read_secret_reference(fields: Fields) -> SecretReference:
     )
 
 
-def show_secret_reference(reference: SecretReference) -> Json:
+def show_secret_reference(reference: SecretReference) -> api.Reference:
     return {
         "File": _show_file(reference.file),
         "SecretID": reference.secret_id,
@@ -184,7 +186,7 @@ def read_config_reference(fields: Fields) -> ConfigReference:
     )
 
 
-def show_config_reference(reference: ConfigReference) -> Json:
+def show_config_reference(reference: ConfigReference) -> api.Reference:
     return {
         "File": _show_file(reference.file),
         "ConfigID": reference.config_id,
@@ -204,7 +206,7 @@ def _read_file(fields: Fields | None) -> FileTarget:
     )
 
 
-def _show_file(file: FileTarget) -> Json:
+def _show_file(file: FileTarget) -> api.FileTarget:
     return {"Name": file.name, "UID": file.uid, "GID": file.gid, "Mode": file.mode}
 
 
@@ -217,7 +219,7 @@ def read_run_options(fields: Fields | None) -> RunOptions | None:
     return None if options == RunOptions() else options
 
 
-def show_run_options(options: RunOptions) -> Json:
+def show_run_options(options: RunOptions) -> api.RunOptions:
     return omit_zero(**{option.field: _shown(getattr(options, option.name)) for option in OPTIONS})
 
 

@@ -5,7 +5,6 @@ contain passwords.
 """
 
 from collections.abc import Mapping
-from typing import Any
 
 Shown = Mapping[str, "Shown | None"]
 """Maps the name of a field to the shown fields of its value, or to None for the whole value."""
@@ -47,10 +46,10 @@ NODE = _fields(
 )
 
 
-def only(shown: Shown | None, value: Any) -> Any:
+def only(shown: Shown | None, value: object) -> object:
     """Return the `shown` fields of a JSON object, or of each object in a list."""
-    if shown is None or value is None:
-        return value
     if isinstance(value, list):
         return [only(shown, item) for item in value]
+    if shown is None or not isinstance(value, dict):
+        return value
     return {name: only(shown[name], item) for name, item in value.items() if name in shown}

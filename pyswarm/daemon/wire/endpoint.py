@@ -2,8 +2,9 @@
 
 from core.host_addresses import parse_host_address
 from core.model import Endpoint, EndpointMode, EndpointSpec, PortConfig, Protocol, PublishMode
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_zero
 from pyswarm.daemon.wire.names import ENDPOINT_MODES, PROTOCOLS, PUBLISH_MODES, api_name
 
 _MAX_PORT = 65535
@@ -24,13 +25,13 @@ def stated_host_addresses(body: object) -> list[bool]:
     return [port.has("HostIP") for port in endpoint.children("Ports")] if endpoint else []
 
 
-def show_endpoint_spec(spec: EndpointSpec) -> Json:
+def show_endpoint_spec(spec: EndpointSpec) -> api.EndpointSpec:
     return {"Mode": api_name(spec.mode), **omit_zero(Ports=show_ports(spec.ports))}
 
 
-def show_endpoint(endpoint: Endpoint, spec: EndpointSpec | None) -> Json:
+def show_endpoint(endpoint: Endpoint, spec: EndpointSpec | None) -> api.Endpoint:
     """Return the endpoint. It is empty for a service without ports and networks, as in Docker."""
-    virtual_ips = [{"NetworkID": item.network_id, "Addr": item.address} for item in endpoint.virtual_ips]
+    virtual_ips = [api.VirtualIP(NetworkID=item.network_id, Addr=item.address) for item in endpoint.virtual_ips]
     if not endpoint.ports and not virtual_ips:
         return {"Spec": {}}
     return {
@@ -39,7 +40,7 @@ def show_endpoint(endpoint: Endpoint, spec: EndpointSpec | None) -> Json:
     }
 
 
-def show_ports(ports: tuple[PortConfig, ...]) -> list[Json]:
+def show_ports(ports: tuple[PortConfig, ...]) -> list[api.Port]:
     return [
         {
             **omit_zero(Name=port.name),

@@ -7,13 +7,14 @@ from core.clock import SECOND
 from core.model import Meta, Node, StoreObject
 from manager.state.store import STORED, Event, EventKind
 from manager.streams.watch import Changes
-from pyswarm.daemon.wire.json_types import Json, omit_zero
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.kinds import SHOWN
 
 _ACTIONS = {EventKind.CREATE: "create", EventKind.UPDATE: "update", EventKind.DELETE: "remove"}
 
 
-def show_events(changes: Changes) -> Iterator[Json]:
+def show_events(changes: Changes) -> Iterator[api.Event]:
     """Yield an event for each change that a user can see. A node's new certificate, for example, causes no event.
 
     An object that stays in the store after its removal, such as a network, has no further events.

@@ -6,12 +6,13 @@ from core.model import Explanation, NodeVerdict, Service, ServiceMode
 from manager.diagnosis import Finding
 from manager.diagnosis.status import ServiceStatus, Slot
 from manager.queries.tasks import is_dead
-from pyswarm.daemon.wire.json_types import Json, omit_zero
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 _MOST_SLOTS = 20
 
 
-def show_explanation(explanation: Explanation) -> Json:
+def show_explanation(explanation: Explanation) -> api.Explanation:
     return {
         **omit_zero(
             ServiceID=explanation.service_id,
@@ -26,11 +27,11 @@ def show_explanation(explanation: Explanation) -> Json:
     }
 
 
-def show_findings(findings: Iterable[Finding]) -> Json:
+def show_findings(findings: Iterable[Finding]) -> api.Findings:
     return {"Findings": [show_finding(finding) for finding in findings]}
 
 
-def show_finding(finding: Finding) -> Json:
+def show_finding(finding: Finding) -> api.Finding:
     subject = finding.subject
     return {
         "Code": finding.code.value,
@@ -51,7 +52,7 @@ def show_finding(finding: Finding) -> Json:
     }
 
 
-def show_status(service: Service, status: ServiceStatus, with_slots: bool) -> Json:
+def show_status(service: Service, status: ServiceStatus, with_slots: bool) -> api.ServiceStatus:
     return {
         "ServiceID": service.id,
         "ServiceName": service.spec.name,
@@ -63,7 +64,7 @@ def show_status(service: Service, status: ServiceStatus, with_slots: bool) -> Js
         "Total": status.total,
         "Active": sum(not is_dead(slot.task) for slot in status.slots),
         **omit_zero(
-            Cause=status.cause and show_finding(status.cause),
+            Cause=show_finding(status.cause) if status.cause else None,
             Abandoned=sum(slot.is_abandoned for slot in status.slots),
             UpdateFailure=status.update_failure,
             Awaits=status.awaits,
@@ -73,7 +74,7 @@ def show_status(service: Service, status: ServiceStatus, with_slots: bool) -> Js
     }
 
 
-def _show_slots(service: Service, slots: Sequence[Slot]) -> list[Json]:
+def _show_slots(service: Service, slots: Sequence[Slot]) -> list[api.Slot]:
     """Return the first slots, and of the others the first with an error and the first that is abandoned."""
     numbered = list(enumerate(slots, 1))
     failing = next((number for number, slot in numbered if slot.error), 0)
@@ -91,7 +92,7 @@ def _show_slots(service: Service, slots: Sequence[Slot]) -> list[Json]:
     ]
 
 
-def _show_verdict(verdict: NodeVerdict) -> Json:
+def _show_verdict(verdict: NodeVerdict) -> api.NodeVerdict:
     return {
         "ID": verdict.node_id,
         "Hostname": verdict.hostname,

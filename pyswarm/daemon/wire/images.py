@@ -6,11 +6,12 @@ from manager.images import findings
 from manager.images.holders import copies_of, wanted_copies
 from manager.images.usage import Users
 from manager.state.store import View
-from pyswarm.daemon.wire.json_types import Json, show_meta, show_time, sorted_by_key
+from pyswarm.common import api
+from pyswarm.daemon.wire.json_types import show_meta, show_time, sorted_by_key
 from pyswarm.daemon.wire.task_spec import show_platform
 
 
-def show_image(view: View, image: Image, users: Users) -> Json:
+def show_image(view: View, image: Image, users: Users) -> api.Image:
     spec, reference = image.spec, reference_of(image.spec)
     return {
         **show_meta(image.id, image.meta),
@@ -38,7 +39,7 @@ def show_image(view: View, image: Image, users: Users) -> Json:
     }
 
 
-def show_distribution(image: Image) -> Json:
+def show_distribution(image: Image) -> api.Distribution:
     """Return what Docker's API says about an image in a registry."""
     top = image.spec.blobs[0]
     return {

@@ -6,28 +6,20 @@ from functools import lru_cache
 from typing import Any
 
 from core.model import Meta
+from pyswarm.common import api
 
 Json = dict[str, Any]
+"""An object without a shape in `api`, such as one that the daemon exchanges with an engine."""
 ZERO_TIME = "0001-01-01T00:00:00Z"
 _EPOCH = datetime(1970, 1, 1)
 
 
-def omit_zero(**values: Any) -> Json:
-    """Return the values that are not zero or empty, like Go's `omitempty` on a value."""
-    return {key: value for key, value in values.items() if value}
-
-
-def omit_none(**values: Any) -> Json:
-    """Return the values that are not None, like Go's `omitempty` on a pointer."""
-    return {key: value for key, value in values.items() if value is not None}
-
-
-def sorted_by_key(values: Mapping[str, str]) -> Json:
+def sorted_by_key(values: Mapping[str, str]) -> dict[str, str]:
     """Return labels or options sorted by key, like a map in Go's JSON."""
     return dict(sorted(values.items()))
 
 
-def show_meta(object_id: str, meta: Meta) -> Json:
+def show_meta(object_id: str, meta: Meta) -> api.Meta:
     """Return the fields that all objects have."""
     return {
         "ID": object_id,
@@ -44,6 +36,11 @@ def show_time(nanoseconds: int) -> str:
     seconds, fraction = divmod(nanoseconds, 10**9)
     digits = f".{fraction:09d}".rstrip("0") if fraction else ""
     return f"{_whole_seconds(seconds)}{digits}Z"
+
+
+def optional_time(nanoseconds: int) -> str:
+    """Return the same as `show_time`, but for 0 an empty text, which `omit_zero` leaves out."""
+    return show_time(nanoseconds) if nanoseconds else ""
 
 
 def show_log_time(nanoseconds: int) -> str:

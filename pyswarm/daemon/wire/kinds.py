@@ -21,7 +21,7 @@ from core.model import (
     Volume,
 )
 from manager.state.store import STORED
-from pyswarm.daemon.wire.json_types import Json, show_time
+from pyswarm.daemon.wire.json_types import show_time
 from pyswarm.daemon.wire.names import api_name
 from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec, show_config, show_secret
 from pyswarm.daemon.wire.volumes import read_target_spec, show_target
@@ -32,7 +32,7 @@ T = TypeVar("T", bound=StoreObject)
 @dataclass(frozen=True)
 class Codec(Generic[T]):
     read_spec: Callable[[object], Any]
-    show: Callable[[T], Json]
+    show: Callable[[T], Mapping[str, object]]
 
 
 @dataclass(frozen=True)

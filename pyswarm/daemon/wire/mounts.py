@@ -3,8 +3,10 @@
 from posixpath import isabs
 
 from core.model import BindOptions, Mount, MountType, TmpfsOptions, VolumeOptions
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import INT32_MAX, Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, sorted_by_key
+from pyswarm.daemon.wire.json_types import sorted_by_key
 from pyswarm.daemon.wire.names import MOUNT_TYPES, api_name
 
 
@@ -26,7 +28,7 @@ def read_mount(fields: Fields) -> Mount:
     )
 
 
-def show_mount(mount: Mount) -> Json:
+def show_mount(mount: Mount) -> api.Mount:
     return {
         "Type": api_name(mount.type),
         **omit_zero(
@@ -38,9 +40,9 @@ def show_mount(mount: Mount) -> Json:
             Files=mount.files,
         ),
         **omit_none(
-            BindOptions=mount.bind and _show_bind(mount.bind),
-            VolumeOptions=mount.volume and _show_volume(mount.volume),
-            TmpfsOptions=mount.tmpfs and _show_tmpfs(mount.tmpfs),
+            BindOptions=_show_bind(mount.bind) if mount.bind else None,
+            VolumeOptions=_show_volume(mount.volume) if mount.volume else None,
+            TmpfsOptions=_show_tmpfs(mount.tmpfs) if mount.tmpfs else None,
         ),
     }
 
@@ -57,7 +59,7 @@ def _read_bind(fields: Fields | None) -> BindOptions | None:
     )
 
 
-def _show_bind(bind: BindOptions) -> Json:
+def _show_bind(bind: BindOptions) -> api.BindOptions:
     return omit_zero(
         Propagation=bind.propagation,
         NonRecursive=bind.non_recursive,
@@ -79,7 +81,7 @@ def _read_volume(fields: Fields | None) -> VolumeOptions | None:
     )
 
 
-def _show_volume(volume: VolumeOptions) -> Json:
+def _show_volume(volume: VolumeOptions) -> api.VolumeOptions:
     return omit_zero(
         NoCopy=volume.no_copy,
         Labels=sorted_by_key(volume.labels),
@@ -98,6 +100,6 @@ def _read_tmpfs(fields: Fields | None) -> TmpfsOptions | None:
     )
 
 
-def _show_tmpfs(tmpfs: TmpfsOptions) -> Json:
+def _show_tmpfs(tmpfs: TmpfsOptions) -> api.TmpfsOptions:
     options = [option.split("=", 1) for option in tmpfs.options]
     return omit_zero(SizeBytes=tmpfs.size_bytes, Mode=tmpfs.mode, Options=options)

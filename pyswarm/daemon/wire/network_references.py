@@ -6,8 +6,10 @@ A service can use networks of the cluster, and the networks `host` and `bridge`,
 import hashlib
 
 from core.model import NetworkReference, TaskSpec
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_zero, sorted_by_key
+from pyswarm.daemon.wire.json_types import sorted_by_key
 
 NODE_NETWORKS = ("bridge", "host")
 
@@ -36,7 +38,7 @@ def read_networks(fields: list[Fields]) -> tuple[tuple[str, ...], tuple[NetworkR
     return tuple(node_networks), tuple(references)
 
 
-def show_networks(spec: TaskSpec) -> list[Json]:
+def show_networks(spec: TaskSpec) -> list[api.NetworkReference]:
     """Return the networks with their ids instead of their names, because `docker service update` compares ids."""
     return [{"Target": network_id(name)} for name in spec.node_networks] + [
         omit_zero(

@@ -15,8 +15,10 @@ from core.model import (
     Subnet,
     Task,
 )
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time, sorted_by_key
+from pyswarm.daemon.wire.json_types import show_meta, show_time, sorted_by_key
 from worker.network.state import KnownNetwork
 
 _VNI = "com.docker.network.driver.overlay.vxlanid_list"
@@ -53,7 +55,7 @@ def _read_subnet(fields: Fields) -> Subnet:
     )
 
 
-def show_network(network: Network) -> Json:
+def show_network(network: Network) -> api.Network:
     """Return the network as `GET /networks` shows it. Only pyswarm has the field `Error`."""
     spec = network.spec
     return {
@@ -93,7 +95,7 @@ def show_endpoints(
     tasks: Iterable[Task],
     containers: Iterable[AttachedContainer],
     nodes: Iterable[Node],
-) -> Json:
+) -> api.NetworkUsers:
     """Return what `?verbose=true` adds to a network: services with tasks, attached containers, and their nodes."""
     hosts = {node.id: node.status.addr for node in nodes}
     attached = [(item, address) for item in tasks if (address := address_in(network.id, item.addresses))]
@@ -115,12 +117,12 @@ def show_endpoints(
     return omit_zero(Services=shown, Peers=_show_nodes({key: addr for key, addr in hosts.items() if key in used}))
 
 
-def show_local_endpoints(network: KnownNetwork) -> Json:
+def show_local_endpoints(network: KnownNetwork) -> api.NetworkUsers:
     """Return the same as `show_endpoints`, but from this node's own data.
 
     This data has no names for services in the ingress network, so their ids are shown.
     """
-    shown: dict[str, list[Json]] = {"": []}
+    shown: dict[str, list[api.NetworkUser]] = {"": []}
     for peer in network.peers.values():
         if peer.addresses:
             user = _show_user(next(iter(peer.names), peer.task_id), peer.addresses[0], peer.node_addr)
@@ -135,21 +137,21 @@ def show_local_endpoints(network: KnownNetwork) -> Json:
     return omit_zero(Services=services | _show_containers(shown[""]), Peers=_show_nodes(nodes))
 
 
-def _show_service(virtual_ip: str, users: list[Json], ports: Iterable[str] = ()) -> Json:
+def _show_service(virtual_ip: str, users: list[api.NetworkUser], ports: Iterable[str] = ()) -> api.NetworkService:
     return {"VIP": virtual_ip, "Ports": list(ports), "LocalLBIndex": 0, "Tasks": users}
 
 
-def _show_containers(users: list[Json]) -> dict[str, Json]:
+def _show_containers(users: list[api.NetworkUser]) -> dict[str, api.NetworkService]:
     """Return the attached containers in Docker's form: as the tasks of a service without a name."""
     return {"": _show_service("<nil>", users)} if users else {}
 
 
-def _show_user(name: str, address: str, host: str) -> Json:
+def _show_user(name: str, address: str, host: str) -> api.NetworkUser:
     """Return a task or container. `EndpointID` is empty, because only the container's own node has it."""
     return {"Name": name, "EndpointID": "", "EndpointIP": address, "Info": {"Host IP": host}}
 
 
-def _show_nodes(addresses: Mapping[str, str]) -> list[Json]:
+def _show_nodes(addresses: Mapping[str, str]) -> list[api.NetworkPeer]:
     return [{"Name": node_id[:12], "IP": address} for node_id, address in addresses.items()]
 
 
@@ -158,7 +160,7 @@ def address_in(network_id: str, addresses: Iterable[NetworkAddress]) -> str:
     return next((item.address.partition("/")[0] for item in addresses if item.network_id == network_id), "")
 
 
-def show_attachments(task: Task, networks: Mapping[str, Network]) -> list[Json]:
+def show_attachments(task: Task, networks: Mapping[str, Network]) -> list[api.Attachment]:
     """Return the networks and addresses of a task. `networks` maps ids to the cluster's networks."""
     addresses: dict[str, list[str]] = {}
     for item in task.addresses:
@@ -169,7 +171,7 @@ def show_attachments(task: Task, networks: Mapping[str, Network]) -> list[Json]:
     ]
 
 
-def _show_attached(network: Network) -> Json:
+def _show_attached(network: Network) -> api.AttachedNetwork:
     """Return the network in the form that tasks contain. `show_network` returns another form."""
     spec = network.spec
     return {
@@ -192,12 +194,14 @@ def _show_attached(network: Network) -> Json:
     }
 
 
-def _show_ipam(subnets: Iterable[Subnet]) -> Json:
-    configs = [omit_zero(Subnet=item.subnet, Range=item.ip_range, Gateway=item.gateway) for item in subnets]
+def _show_ipam(subnets: Iterable[Subnet]) -> api.IPAMOptions:
+    configs: list[api.AttachedSubnet] = [
+        omit_zero(Subnet=item.subnet, Range=item.ip_range, Gateway=item.gateway) for item in subnets
+    ]
     return {"Driver": {"Name": _IPAM}, **omit_zero(Configs=configs)}
 
 
-def _options(network: Network) -> Json:
+def _options(network: Network) -> dict[str, str]:
     return sorted_by_key({**omit_zero(**{_VNI: str(network.vni or "")}), **network.spec.options})
 
 

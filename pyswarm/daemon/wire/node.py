@@ -5,8 +5,10 @@ from base64 import b64encode
 from core.errors import InvalidArgument
 from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
 from core.model.tunnels import USERSPACE, WIREGUARD
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, sorted_by_key
+from pyswarm.daemon.wire.json_types import show_meta, sorted_by_key
 from pyswarm.daemon.wire.names import AVAILABILITIES, ROLES, api_name
 from pyswarm.daemon.wire.resources import show_resources
 from pyswarm.daemon.wire.task_spec import show_platform
@@ -35,7 +37,7 @@ def read_node_spec(body: object) -> NodeSpec:
     )
 
 
-def show_node_spec(spec: NodeSpec) -> Json:
+def show_node_spec(spec: NodeSpec) -> api.NodeSpec:
     return {
         **omit_zero(Name=spec.name),
         "Labels": sorted_by_key(spec.labels),
@@ -44,7 +46,7 @@ def show_node_spec(spec: NodeSpec) -> Json:
     }
 
 
-def show_node(node: Node, roots: Roots) -> Json:
+def show_node(node: Node, roots: Roots) -> api.Node:
     """Return the node. `roots` are the cluster's root certificates."""
     return {
         **show_meta(node.id, node.meta),
@@ -54,17 +56,17 @@ def show_node(node: Node, roots: Roots) -> Json:
             "TLSInfo": show_node_tls(node, roots),
         },
         "Status": {"State": api_name(node.status.state), **omit_zero(Message=_message(node), Addr=node.status.addr)},
-        **omit_none(ManagerStatus=node.manager and _show_manager(node.manager), Tunnel=_show_tunnel(node)),
+        **omit_none(ManagerStatus=_show_manager(node.manager) if node.manager else None, Tunnel=_show_tunnel(node)),
     }
 
 
-def _show_description(description: NodeDescription) -> Json:
+def _show_description(description: NodeDescription) -> api.NodeDescription:
     """Return the description. Only pyswarm has the fields `PyswarmVersion`, `NetworkProblems` and `DataPlane`.
 
     `DataPlane` is left out if the node's kernel forwards published ports. Otherwise it is `relay`, and tasks do not see
     the clients' addresses.
     """
-    plugins = [{"Type": plugin.type, "Name": plugin.name} for plugin in description.plugins]
+    plugins = [api.Plugin(Type=plugin.type, Name=plugin.name) for plugin in description.plugins]
     return {
         "Hostname": description.hostname,
         "Platform": show_platform(description.platform),
@@ -79,7 +81,7 @@ def _show_description(description: NodeDescription) -> Json:
     }
 
 
-def _show_tunnel(node: Node) -> Json | None:
+def _show_tunnel(node: Node) -> api.Tunnel | None:
     """Return the node's tunnel for encrypted networks, if it has one. Only pyswarm has this field."""
     features = node.description.network_features if node.description else ()
     if node.tunnel is None or WIREGUARD not in features:
@@ -102,7 +104,7 @@ def _message(node: Node) -> str:
     return "; ".join(dict.fromkeys(reason for reason in reasons if reason))
 
 
-def _show_manager(manager: ManagerStatus) -> Json:
+def _show_manager(manager: ManagerStatus) -> api.ManagerStatus:
     return {
         **omit_zero(Leader=manager.leader),
         "Reachability": api_name(manager.reachability),

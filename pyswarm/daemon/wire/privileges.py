@@ -5,8 +5,9 @@ import binascii
 
 from core.errors import InvalidArgument
 from core.model import Privileges, SELinuxContext
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero
 
 
 def read_privileges(fields: Fields | None) -> Privileges | None:
@@ -31,13 +32,13 @@ def omits_no_new_privileges(body: object) -> bool:
     return fields is not None and not fields.has("NoNewPrivileges")
 
 
-def show_privileges(privileges: Privileges) -> Json:
+def show_privileges(privileges: Privileges) -> api.Privileges:
     """Return the privileges. CredentialSpec is only for Windows, but always present, as in Docker."""
     selinux = privileges.selinux
     profile = base64.b64encode(privileges.seccomp_profile).decode()
     return {
         "CredentialSpec": None,
-        "SELinuxContext": selinux and _show_selinux(selinux),
+        "SELinuxContext": _show_selinux(selinux) if selinux else None,
         **omit_none(
             Seccomp={"Mode": privileges.seccomp, **omit_zero(Profile=profile)} if privileges.seccomp else None,
             AppArmor={"Mode": privileges.apparmor} if privileges.apparmor else None,
@@ -56,7 +57,7 @@ def _read_selinux(fields: Fields) -> SELinuxContext:
     )
 
 
-def _show_selinux(context: SELinuxContext) -> Json:
+def _show_selinux(context: SELinuxContext) -> api.SELinuxContext:
     return {
         "Disable": context.disable,
         "User": context.user,

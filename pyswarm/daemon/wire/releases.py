@@ -14,8 +14,10 @@ from core.model import (
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
 from manager.queries.releases import unpacked
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time
+from pyswarm.daemon.wire.json_types import show_meta, show_time
 from pyswarm.daemon.wire.networks import read_network_spec
 from pyswarm.daemon.wire.registry_auth import checked_credentials
 from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec
@@ -68,19 +70,18 @@ def _read_service(fields: Fields) -> WantedService:
     return WantedService(with_credentials(spec, credentials), fields.texts("After"))
 
 
-def show_release(release: Release, details: Mapping[str, Json], with_specs: bool = False) -> Json:
+def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], with_specs: bool = False) -> api.Release:
     """`details` has further fields for some services, by their names."""
     options = release.options
-    services = [
+    services: list[api.ReleasedService] = [
         {
             **_show_service(member),
             **details.get(member.name, {}),
-            **(_show_specs(release, member) if with_specs else {}),
+            **(_show_specs(release, member) if with_specs else api.ReleaseSpecs()),
         }
         for member in release.services
     ]
-    return {
-        **(show_meta(release.id, release.meta) if release.meta.version else {}),
+    shown: api.Release = {
         "Stack": release.stack,
         "Number": release.number,
         "State": release.state,
@@ -97,18 +98,19 @@ def show_release(release: Release, details: Mapping[str, Json], with_specs: bool
             RollbackTo=release.rollback_to,
             Undoes=release.undoes,
             Previous=release.previous,
-            Cause=release.cause and _show_cause(release.cause),
-            RevertCause=release.revert_cause and _show_cause(release.revert_cause),
+            Cause=_show_cause(release.cause) if release.cause else None,
+            RevertCause=_show_cause(release.revert_cause) if release.revert_cause else None,
         ),
         "Services": services,
     }
+    return {**show_meta(release.id, release.meta), **shown} if release.meta.version else shown
 
 
-def show_object(item: ReleasedObject) -> Json:
+def show_object(item: ReleasedObject) -> api.ReleasedObject:
     return {"Kind": item.kind, "Name": item.name, "Action": Action.CREATE if item.is_new else Action.UPDATE}
 
 
-def _show_service(member: ReleasedService) -> Json:
+def _show_service(member: ReleasedService) -> api.ReleasedService:
     return {
         "Name": member.name,
         "Action": member.action,
@@ -116,11 +118,16 @@ def _show_service(member: ReleasedService) -> Json:
     }
 
 
-def _show_specs(release: Release, member: ReleasedService) -> Json:
+def _show_specs(release: Release, member: ReleasedService) -> api.ReleaseSpecs:
     spec, earlier = (specs.get(member.name) for specs in unpacked(release.specs))
-    return omit_zero(Spec=spec and show_service_spec(spec), Earlier=earlier and show_service_spec(earlier))
+    return omit_zero(
+        Spec=show_service_spec(spec) if spec else None, Earlier=show_service_spec(earlier) if earlier else None
+    )
 
 
-def _show_cause(cause: ReleaseCause) -> Json:
-    places = omit_zero(Service=cause.service, TaskID=cause.task_id, Release=cause.release)
-    return {"Code": cause.code, "Message": cause.message, **places}
+def _show_cause(cause: ReleaseCause) -> api.ReleaseCause:
+    return {
+        "Code": cause.code,
+        "Message": cause.message,
+        **omit_zero(Service=cause.service, TaskID=cause.task_id, Release=cause.release),
+    }

@@ -2,8 +2,9 @@
 
 from core.errors import InvalidArgument
 from core.model import GenericResource, ResourceRequirements, Resources
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero
 
 
 def read_requirements(fields: Fields | None) -> ResourceRequirements | None:
@@ -17,17 +18,17 @@ def read_requirements(fields: Fields | None) -> ResourceRequirements | None:
     )
 
 
-def show_requirements(requirements: ResourceRequirements) -> Json:
+def show_requirements(requirements: ResourceRequirements) -> api.Requirements:
     limits, reservations = requirements.limits, requirements.reservations
     return omit_none(
-        Limits=limits and show_resources(limits),
-        Reservations=reservations and show_resources(reservations),
+        Limits=show_resources(limits) if limits else None,
+        Reservations=show_resources(reservations) if reservations else None,
         SwapBytes=requirements.swap_bytes,
         MemorySwappiness=requirements.memory_swappiness,
     )
 
 
-def show_resources(resources: Resources) -> Json:
+def show_resources(resources: Resources) -> api.Resources:
     return omit_zero(
         NanoCPUs=resources.nano_cpus,
         MemoryBytes=resources.memory_bytes,
@@ -36,7 +37,7 @@ def show_resources(resources: Resources) -> Json:
     )
 
 
-def show_generic(resources: tuple[GenericResource, ...]) -> list[Json]:
+def show_generic(resources: tuple[GenericResource, ...]) -> list[api.GenericResource]:
     return [
         {"NamedResourceSpec": omit_zero(Kind=resource.kind, Value=resource.id)}
         if resource.id

@@ -9,8 +9,9 @@ from manager.routing.image import build_of, default_image
 from manager.routing.router_keeper import failed_upgrade, problem_of
 from manager.routing.settings import router_of, router_service
 from manager.state.store import View
+from pyswarm.common import api
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, show_meta
+from pyswarm.daemon.wire.json_types import show_meta
 
 S = TypeVar("S", RouterSpec, AcmeSettings)
 
@@ -50,17 +51,23 @@ def changed_settings(spec: RouterSpec, fields: Fields) -> RouterSpec:
     return _changed(spec, _SETTINGS, fields)
 
 
-def show_router(view: View) -> Json:
+def show_router(view: View) -> api.Router:
     router, service, image = router_of(view), router_service(view), default_image(view)
     account = router.acme_account
     return {
         **show_meta(router.id, router.meta),
-        "Spec": {**_shown(router.spec, _SETTINGS), "ACME": _shown(router.spec.acme, _ACME)},
+        "Spec": {**_shown(router.spec, _SETTINGS), "ACME": {**_shown(router.spec.acme, _ACME)}},
         "ServiceID": service.id if service is not None else "",
         "Replicas": service.spec.replicas if service is not None else 0,
-        "DefaultImage": image and {"Reference": router.default_image, "HAProxy": build_of(image).version},
-        "ACMEAccount": account
-        and {"Directory": account.directory, "URL": account.url, "Email": account.email, "TermsURL": account.terms_url},
+        "DefaultImage": {"Reference": router.default_image, "HAProxy": build_of(image).version} if image else None,
+        "ACMEAccount": {
+            "Directory": account.directory,
+            "URL": account.url,
+            "Email": account.email,
+            "TermsURL": account.terms_url,
+        }
+        if account
+        else None,
         "IsImageGivenUp": bool(failed_upgrade(view)),
         "Problem": problem_of(view) or failed_upgrade(view),
     }
@@ -74,6 +81,7 @@ def _changed(settings: S, names: Mapping[str, str], fields: Fields) -> S:
     return replace(settings, **values)
 
 
-def _shown(settings: object, names: Mapping[str, str]) -> Json:
+def _shown(settings: object, names: Mapping[str, str]) -> dict[Any, Any]:
+    """Return the settings under the table's keys. mypy cannot compare these with the shapes, so a test does."""
     values = {key: getattr(settings, name) for key, name in names.items()}
     return {key: list(value) if isinstance(value, tuple) else value for key, value in values.items()}

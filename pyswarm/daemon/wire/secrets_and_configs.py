@@ -5,8 +5,10 @@ import binascii
 
 from core.errors import InvalidArgument
 from core.model import Config, ConfigSpec, Secret, SecretSpec
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, sorted_by_key
+from pyswarm.daemon.wire.json_types import show_meta, sorted_by_key
 
 
 def read_secret_spec(body: object) -> SecretSpec:
@@ -41,28 +43,28 @@ def read_new_data(body: object) -> tuple[bytes, bool]:
     return data, keep_services
 
 
-def show_secret(secret: Secret) -> Json:
-    return {**_show(secret), "Spec": _show_spec(secret.spec)}
+def show_secret(secret: Secret) -> api.Secret:
+    return _show(secret, {})
 
 
-def show_config(config: Config) -> Json:
-    data = {"Data": base64.b64encode(config.spec.data).decode()}
-    return {**_show(config), "Spec": _show_spec(config.spec, data)}
+def show_config(config: Config) -> api.Secret:
+    return _show(config, {"Data": base64.b64encode(config.spec.data).decode()})
 
 
-def _show(item: Secret | Config) -> Json:
+def _show(item: Secret | Config, data: api.SecretSpec) -> api.Secret:
     return {
         **show_meta(item.id, item.meta),
         "Revision": item.revision,  # not in Docker's API
         **omit_zero(SupersededBy=item.superseded_by),  # the next version's id; not in Docker's API
+        "Spec": _show_spec(item.spec, data),
     }
 
 
-def _show_spec(spec: SecretSpec | ConfigSpec, data: Json | None = None) -> Json:
+def _show_spec(spec: SecretSpec | ConfigSpec, data: api.SecretSpec) -> api.SecretSpec:
     return {
         "Name": spec.name,
         "Labels": sorted_by_key(spec.labels),
-        **(data or {}),
+        **data,
         **omit_zero(Templating=spec.templating and {"Name": spec.templating}),
     }
 

@@ -25,11 +25,19 @@ from core.settings.service import settings_of
 from manager.control import TaskCounts
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.start_conditions import is_blocked
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.autoscale import show_autoscale
 from pyswarm.daemon.wire.cron import show_cron
 from pyswarm.daemon.wire.endpoint import read_endpoint_spec, show_endpoint, show_endpoint_spec
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, show_time, sorted_by_key
+from pyswarm.daemon.wire.json_types import (
+    Json,
+    optional_time,
+    show_meta,
+    show_time,
+    sorted_by_key,
+)
 from pyswarm.daemon.wire.names import DEPENDENCY_CONDITIONS, FAILURE_ACTIONS, UPDATE_ORDERS, api_name
 from pyswarm.daemon.wire.task_spec import read_task_spec, show_task_spec
 
@@ -65,7 +73,7 @@ def read_service_spec(body: object) -> ServiceSpec:
     )
 
 
-def show_service_spec(spec: ServiceSpec) -> Json:
+def show_service_spec(spec: ServiceSpec) -> api.ServiceSpec:
     """Like Docker, add Isolation, Runtime and default replica counts. Docker has no field `DependsOn`."""
     template = show_task_spec(spec.task)
     networks = template.pop("Networks") if spec.networks_outside_task else None
@@ -76,15 +84,15 @@ def show_service_spec(spec: ServiceSpec) -> Json:
         "Mode": _show_mode(spec),
         **omit_none(
             Networks=networks,
-            UpdateConfig=spec.update and _show_update_config(spec.update),
-            RollbackConfig=spec.rollback and _show_update_config(spec.rollback),
-            EndpointSpec=spec.endpoint and show_endpoint_spec(spec.endpoint),
+            UpdateConfig=_show_update_config(spec.update) if spec.update else None,
+            RollbackConfig=_show_update_config(spec.rollback) if spec.rollback else None,
+            EndpointSpec=show_endpoint_spec(spec.endpoint) if spec.endpoint else None,
         ),
         **omit_zero(DependsOn=[_show_dependency(dependency) for dependency in spec.depends_on]),
     }
 
 
-def show_service(service: Service, *, defaults: bool = False) -> Json:
+def show_service(service: Service, *, defaults: bool = False) -> api.Service:
     """If `defaults` is true, show Docker's defaults for omitted settings.
 
     Docker does not have the fields `Canary`, `Cron`, `Autoscale`, `Rebalance`, `Error` and `Blocked`. `Error` tells why
@@ -94,15 +102,15 @@ def show_service(service: Service, *, defaults: bool = False) -> Json:
     return {
         **show_meta(service.id, service.meta),
         "Spec": show_service_spec(spec),
-        **omit_none(PreviousSpec=service.previous_spec and show_service_spec(service.previous_spec)),
+        **omit_none(PreviousSpec=show_service_spec(service.previous_spec) if service.previous_spec else None),
         "Endpoint": show_endpoint(service.endpoint, service.spec.endpoint),
         **omit_none(
-            UpdateStatus=service.update_status and _show_update_status(service.update_status),
-            JobStatus=service.job_status and _show_job(service.job_status),
+            UpdateStatus=_show_update_status(service.update_status) if service.update_status else None,
+            JobStatus=_show_job(service.job_status) if service.job_status else None,
         ),
-        **omit_none(Canary=service.canary and _show_canary(service.canary, service.spec)),
+        **omit_none(Canary=_show_canary(service.canary, service.spec) if service.canary else None),
         **_show_workload(service),
-        **omit_none(Rebalance=service.rebalance and show_rebalance(service.rebalance)),
+        **omit_none(Rebalance=show_rebalance(service.rebalance) if service.rebalance else None),
         **omit_zero(
             Error=service.error,
             Blocked=service.wait_reason if is_blocked(service.wait_reason) else "",
@@ -124,7 +132,7 @@ def _read_dependency(fields: Fields) -> ServiceDependency:
     )
 
 
-def _show_dependency(dependency: ServiceDependency) -> Json:
+def _show_dependency(dependency: ServiceDependency) -> api.Dependency:
     return {
         "Service": dependency.service,
         "Condition": dependency.condition.name.lower(),
@@ -132,7 +140,7 @@ def _show_dependency(dependency: ServiceDependency) -> Json:
     }
 
 
-def _show_workload(service: Service) -> Json:
+def _show_workload(service: Service) -> api.Workload:
     """Return the field `Cron` or `Autoscale`, if the service has one."""
     spec = service.spec
     if service.cron is not None and (cron := settings_of(spec).cron):
@@ -142,13 +150,13 @@ def _show_workload(service: Service) -> Json:
     return {}
 
 
-def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> Json:
+def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> api.Canary:
     settings = settings_of(spec).canary
     return {
         "Step": status.step + 1,
         "Steps": list(settings.steps if settings else ()),
         "Share": status.share,
-        **omit_zero(StepStartedAt=status.step_started_at and show_time(status.step_started_at)),
+        **omit_zero(StepStartedAt=optional_time(status.step_started_at)),
         "Requests": status.requests,
         "Errors": status.errors,
         "Aborts": status.aborts,
@@ -158,25 +166,25 @@ def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> Json:
     }
 
 
-def _show_update_status(status: UpdateStatus) -> Json:
+def _show_update_status(status: UpdateStatus) -> api.UpdateStatus:
     return {
         "State": status.state.name.lower(),
         **omit_zero(
-            StartedAt=status.started_at and show_time(status.started_at),
-            CompletedAt=status.completed_at and show_time(status.completed_at),
+            StartedAt=optional_time(status.started_at),
+            CompletedAt=optional_time(status.completed_at),
             Message=status.message,
         ),
     }
 
 
-def show_counts(counts: TaskCounts) -> Json:
+def show_counts(counts: TaskCounts) -> api.TaskCounts:
     return {"RunningTasks": counts.running, "DesiredTasks": counts.desired, "CompletedTasks": counts.completed}
 
 
-def _show_job(status: JobStatus) -> Json:
+def _show_job(status: JobStatus) -> api.JobStatus:
     return {
         "JobIteration": omit_zero(Index=status.iteration),
-        **omit_zero(LastExecution=status.last_execution and show_time(status.last_execution)),
+        **omit_zero(LastExecution=optional_time(status.last_execution)),
     }
 
 
@@ -221,7 +229,7 @@ def _read_mode(fields: Fields | None) -> Json:
     return {"mode": mode}
 
 
-def _show_mode(spec: ServiceSpec) -> Json:
+def _show_mode(spec: ServiceSpec) -> api.Mode:
     """Like Docker, show defaults for omitted numbers."""
     match spec.mode:
         case ServiceMode.REPLICATED:
@@ -247,7 +255,7 @@ def _read_update_config(fields: Fields | None) -> UpdateConfig | None:
     )
 
 
-def _show_update_config(config: UpdateConfig) -> Json:
+def _show_update_config(config: UpdateConfig) -> api.UpdateConfig:
     return {
         "Parallelism": config.parallelism,
         **omit_zero(Delay=config.delay),
@@ -267,11 +275,11 @@ def read_rebalance(body: object) -> tuple[int, UpdateOrder]:
     return 1 if max_unavailable is None else max_unavailable, order
 
 
-def show_rebalance(rebalance: Rebalance) -> Json:
+def show_rebalance(rebalance: Rebalance) -> api.Rebalance:
     return {
         "MaxUnavailable": rebalance.max_unavailable,
         "Order": api_name(rebalance.order),
         "Moved": rebalance.moved,
         "StartedAt": show_time(rebalance.started_at),
-        **omit_zero(CompletedAt=rebalance.completed_at and show_time(rebalance.completed_at), Error=rebalance.error),
+        **omit_zero(CompletedAt=optional_time(rebalance.completed_at), Error=rebalance.error),
     }

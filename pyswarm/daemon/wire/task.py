@@ -3,18 +3,20 @@
 from collections.abc import Mapping
 
 from core.model import ContainerStatus, Network, Readiness, Task, TaskStatus
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.endpoint import show_ports
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, show_time
+from pyswarm.daemon.wire.json_types import show_meta, show_time
 from pyswarm.daemon.wire.networks import show_attachments
 from pyswarm.daemon.wire.resources import show_generic
 from pyswarm.daemon.wire.task_spec import show_task_spec
 
 
-def show_spec(task: Task) -> Json:
+def show_spec(task: Task) -> dict[str, api.TaskSpec]:
     return {"Spec": show_task_spec(task.spec)}
 
 
-def show_without_spec(task: Task, networks: Mapping[str, Network]) -> Json:
+def show_without_spec(task: Task, networks: Mapping[str, Network]) -> api.TaskWithoutSpec:
     """Return all fields of the task but `Spec`. `networks` maps ids to the cluster's networks."""
     return {
         **show_meta(task.id, task.meta),
@@ -29,7 +31,7 @@ def show_without_spec(task: Task, networks: Mapping[str, Network]) -> Json:
     }
 
 
-def show_short_task(task: Task) -> Json:
+def show_short_task(task: Task) -> api.ShortTask:
     """Return the task without its spec and networks. The field `Image` exists only in pyswarm."""
     return {
         "ID": task.id,
@@ -43,33 +45,35 @@ def show_short_task(task: Task) -> Json:
     }
 
 
-def _show_run_and_group(task: Task) -> Json:
+def _show_run_and_group(task: Task) -> api.TaskRun:
     """Return the job's run and the sidecar's main task. Docker has neither `ScheduledAt` nor `MainTask`."""
     return omit_none(
         JobIteration=None if task.job_iteration is None else omit_zero(Index=task.job_iteration),
         ScheduledAt=show_time(task.scheduled_at) if task.scheduled_at else None,
-        MainTask=task.main and {"ID": task.main.id, "Shares": list(task.main.shares)},
+        MainTask={"ID": task.main.id, "Shares": list(task.main.shares)} if task.main else None,
     )
 
 
-def _show_status(status: TaskStatus) -> Json:
+def _show_status(status: TaskStatus) -> api.TaskStatus:
     return {
         "Timestamp": show_time(status.timestamp),
         "State": status.state.name.lower(),
         **omit_zero(Message=status.message, Err=status.err),
-        **omit_none(ContainerStatus=status.container and _show_container(status.container)),
+        **omit_none(ContainerStatus=_show_container(status.container) if status.container else None),
         "PortStatus": omit_zero(Ports=show_ports(status.ports)),
-        **omit_none(Readiness=status.readiness and _show_readiness(status.readiness)),
+        **omit_none(Readiness=_show_readiness(status.readiness) if status.readiness else None),
     }
 
 
-def _show_readiness(found: Readiness) -> Json:
+def _show_readiness(found: Readiness) -> api.Readiness:
     """Docker lacks this field."""
-    data = omit_zero(Port=found.port, Address=found.address, Status=found.http_status, OpenPorts=list(found.open_ports))
+    data: api.Readiness = omit_zero(
+        Port=found.port, Address=found.address, Status=found.http_status, OpenPorts=list(found.open_ports)
+    )
     return {"State": found.state.name.lower().replace("_", "-"), **data}
 
 
-def _show_container(container: ContainerStatus) -> Json:
+def _show_container(container: ContainerStatus) -> api.ContainerStatus:
     return {
         "ContainerID": container.container_id,
         "PID": container.pid,

@@ -2,9 +2,11 @@
 
 from core.errors import InvalidArgument
 from core.model import LogDriver, Placement, Platform, RestartCondition, RestartPolicy, TaskSpec
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.container import read_container, show_container
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, sorted_by_key
+from pyswarm.daemon.wire.json_types import sorted_by_key
 from pyswarm.daemon.wire.names import RESTART_CONDITIONS, api_name
 from pyswarm.daemon.wire.network_references import read_networks, show_networks
 from pyswarm.daemon.wire.resources import read_requirements, show_requirements
@@ -32,14 +34,14 @@ def read_task_spec(fields: Fields, service_networks: list[Fields]) -> TaskSpec:
     )
 
 
-def show_task_spec(spec: TaskSpec) -> Json:
+def show_task_spec(spec: TaskSpec) -> api.TaskSpec:
     return {
         "ContainerSpec": show_container(spec.container),
         **omit_none(
-            Resources=spec.resources and show_requirements(spec.resources),
-            RestartPolicy=spec.restart and _show_restart(spec.restart),
-            Placement=spec.placement and _show_placement(spec.placement),
-            LogDriver=spec.log_driver and show_log_driver(spec.log_driver),
+            Resources=show_requirements(spec.resources) if spec.resources else None,
+            RestartPolicy=_show_restart(spec.restart) if spec.restart else None,
+            Placement=_show_placement(spec.placement) if spec.placement else None,
+            LogDriver=show_log_driver(spec.log_driver) if spec.log_driver else None,
         ),
         **omit_zero(Networks=show_networks(spec)),
         "ForceUpdate": spec.force_update,
@@ -57,7 +59,7 @@ def _read_restart(fields: Fields | None) -> RestartPolicy | None:
     )
 
 
-def _show_restart(policy: RestartPolicy) -> Json:
+def _show_restart(policy: RestartPolicy) -> api.RestartPolicy:
     return {
         "Condition": api_name(policy.condition),
         **omit_none(Delay=policy.delay),
@@ -80,7 +82,7 @@ def _read_placement(fields: Fields | None) -> Placement | None:
     )
 
 
-def _show_placement(placement: Placement) -> Json:
+def _show_placement(placement: Placement) -> api.Placement:
     return omit_zero(
         Constraints=list(placement.constraints),
         Preferences=[{"Spread": {"SpreadDescriptor": label}} for label in placement.preferences],
@@ -89,7 +91,7 @@ def _show_placement(placement: Placement) -> Json:
     )
 
 
-def show_platform(platform: Platform) -> Json:
+def show_platform(platform: Platform) -> api.Platform:
     return omit_zero(Architecture=platform.architecture, OS=platform.os)
 
 
@@ -106,5 +108,5 @@ def read_log_driver(fields: Fields | None) -> LogDriver | None:
     return LogDriver(name=fields.text("Name"), options=fields.labels("Options"))
 
 
-def show_log_driver(driver: LogDriver) -> Json:
+def show_log_driver(driver: LogDriver) -> api.Driver:
     return omit_zero(Name=driver.name, Options=sorted_by_key(driver.options))

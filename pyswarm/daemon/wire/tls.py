@@ -13,7 +13,7 @@ from core.model import Node, NodeState, RootCA
 from core.words import absent_nodes
 from manager.ca import signing
 from manager.ca.rotation import waiting_nodes
-from pyswarm.daemon.wire.json_types import Json
+from pyswarm.common import api
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +23,7 @@ class Roots:
     Both dicts are indexed by digests, because nodes report only the digests of their certificates.
     """
 
-    issuers: dict[str, Json]
+    issuers: dict[str, api.TLSInfo]
     """Issuers of node certificates. Each key is the SHA-256 of the root certificate in DER."""
     trusted: dict[str, str]
     """Trusted root certificates in PEM. Each key is the SHA-256 of the PEM text."""
@@ -39,12 +39,12 @@ def roots_of(root_ca: RootCA) -> Roots:
     )
 
 
-def show_cluster_tls(root_ca: RootCA) -> Json:
+def show_cluster_tls(root_ca: RootCA) -> api.TLSInfo:
     """Return the trusted root and the issuer of new certificates. They differ while the root is rotated."""
     return {"TrustRoot": root_ca.cert.decode(), **_issuer(signing(root_ca).cert)}
 
 
-def show_node_tls(node: Node, roots: Roots) -> Json:
+def show_node_tls(node: Node, roots: Roots) -> api.TLSInfo:
     """Return the root certificate that the node trusts, and the issuer of the node's certificate.
 
     A root certificate or issuer that `roots` does not contain is omitted.
@@ -67,7 +67,7 @@ def rotation_warnings(root_ca: RootCA, nodes: Iterable[Node]) -> list[str]:
 
 
 @lru_cache(maxsize=8)
-def _issuer(pem: bytes) -> Json:
+def _issuer(pem: bytes) -> api.TLSInfo:
     root = x509.load_pem_x509_certificate(pem)
     public_key = root.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return {

@@ -6,13 +6,14 @@ from core.model import Service
 from core.model.traffic import RouteCounts, RoutingStatus
 from core.settings.service import settings_of
 from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
-from pyswarm.daemon.wire.json_types import Json, show_time
+from pyswarm.common import api
+from pyswarm.daemon.wire.json_types import show_time
 from worker.usage.report import total
 
 
 def show_usage(
     now: int, hostnames: Mapping[str, str], reports: Mapping[str, UsageReport], missing: Mapping[str, str]
-) -> Json:
+) -> api.Stats:
     """Return the resource usage in `reports` as JSON for the API.
 
     The keys of all mappings are ids of nodes. `missing` contains the reasons why other nodes have no report.
@@ -32,12 +33,12 @@ def show_usage(
     }
 
 
-def _show_service(parts: list[ServiceUsage]) -> Json:
+def _show_service(parts: list[ServiceUsage]) -> api.ServiceUsage:
     usage = total([part.usage for part in parts])
     return {"ID": parts[0].id, "Name": parts[0].name, "Tasks": sum(part.tasks for part in parts), **_show(usage)}
 
 
-def _show_task(node_id: str, task: TaskUsage) -> Json:
+def _show_task(node_id: str, task: TaskUsage) -> api.TaskUsage:
     return {
         "ID": task.id,
         "Name": task.name,
@@ -48,7 +49,7 @@ def _show_task(node_id: str, task: TaskUsage) -> Json:
     }
 
 
-def _show(usage: Usage) -> Json:
+def _show(usage: Usage) -> api.Usage:
     return {
         "CPU": round(usage.cpus, 4),
         "Memory": usage.memory,
@@ -61,7 +62,7 @@ def _show(usage: Usage) -> Json:
     }
 
 
-def _show_node(node_id: str, hostname: str, node: NodeUsage) -> Json:
+def _show_node(node_id: str, hostname: str, node: NodeUsage) -> api.NodeUsage:
     return {
         "ID": node_id,
         "Hostname": hostname,
@@ -75,7 +76,7 @@ def _show_node(node_id: str, hostname: str, node: NodeUsage) -> Json:
     }
 
 
-def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> list[Json]:
+def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> list[api.RouteTraffic]:
     recent = {(item.service_id, item.route_key): item.recent for item in routing.routes}
     return [
         {
@@ -89,7 +90,7 @@ def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> l
     ]
 
 
-def _show_counts(counts: RouteCounts) -> Json:
+def _show_counts(counts: RouteCounts) -> api.Traffic:
     return {
         "Requests": counts.requests,
         "ClientErrors": counts.client_errors,

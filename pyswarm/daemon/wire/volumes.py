@@ -26,8 +26,14 @@ from manager.state.store import View
 from manager.storage.volumes import problems, transfers
 from manager.storage.volumes.homes import backup_state
 from manager.storage.volumes.runs import Plan, backup_status, interval_at, is_overdue, next_time
+from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_none, show_meta, show_time, sorted_by_key
+from pyswarm.daemon.wire.json_types import (
+    optional_time,
+    show_meta,
+    sorted_by_key,
+)
 from pyswarm.daemon.wire.names import api_name
 
 _KEYS: Mapping[VolumeAction, tuple[str, ...]] = {
@@ -59,7 +65,7 @@ def read_command(action: VolumeAction, name: str, body: object) -> VolumeCommand
     )
 
 
-def show_volume(view: View, volume: Volume, now: int) -> Json:
+def show_volume(view: View, volume: Volume, now: int) -> api.Volume:
     name, home, left = volume.spec.name, view.node(volume.node_id), volume.left
     local = _local(home, name)
     return {
@@ -75,24 +81,31 @@ def show_volume(view: View, volume: Volume, now: int) -> Json:
         "Removing": volume.removed or bool(volume.removals),
         "RemovalError": volume.removal_error,
         **omit_none(
-            Left=left and {"Hostname": left.hostname, **_times(At=left.at), "Reason": left.reason},
-            Transfer=volume.transfer and _show_transfer(view, volume, volume.transfer),
+            Left={"Hostname": left.hostname, **omit_zero(At=optional_time(left.at)), "Reason": left.reason}
+            if left
+            else None,
+            Transfer=_show_transfer(view, volume, volume.transfer) if volume.transfer else None,
         ),
         **_show_schedules(view, volume, now),
         "Snapshots": [
-            {"ID": item.id, **_times(At=item.at), "Size": item.size, "Current": item.tag == volume.data_tag}
+            {
+                "ID": item.id,
+                **omit_zero(At=optional_time(item.at)),
+                "Size": item.size,
+                "Current": item.tag == volume.data_tag,
+            }
             for item in volume.snapshots
         ],
         "Copies": [copy for node in view.find(Node, "volume", name) for copy in _show_copies(view, volume, node)],
     }
 
 
-def show_unbound(view: View, volume: Volume) -> Json:
+def show_unbound(view: View, volume: Volume) -> api.VolumePlace:
     """Return a volume of a node's engine. `volume` has only its name and its node."""
     return _show_place(view, volume, is_bound=False)
 
 
-def _show_place(view: View, volume: Volume, is_bound: bool) -> Json:
+def _show_place(view: View, volume: Volume, is_bound: bool) -> api.VolumePlace:
     return {
         "Name": volume.spec.name,
         "Bound": is_bound,
@@ -102,7 +115,7 @@ def _show_place(view: View, volume: Volume, is_bound: bool) -> Json:
     }
 
 
-def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> Json:
+def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.Transfer:
     progress, is_installing = transfers.progress_of(view, volume), transfers.is_installing(volume)
     return {
         "ID": transfer.id,
@@ -111,21 +124,22 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> Json
         "Step": api_name(transfer.step),
         "Copied": progress.copied,
         "Total": progress.total,
-        **_times(StartedAt=transfer.started_at, DataAt=transfer.data_at),
+        **omit_zero(StartedAt=optional_time(transfer.started_at), DataAt=optional_time(transfer.data_at)),
         "Installing": is_installing,
         "Error": transfers.install_error(view, volume) if is_installing else transfer.error,
     }
 
 
-def _show_schedules(view: View, volume: Volume, now: int) -> Json:
+def _show_schedules(view: View, volume: Volume, now: int) -> api.Schedules:
     """Return `Backup` and `Standby`, each if it is scheduled or has run. `Every` is 0 if it is not scheduled."""
-    settings, shown = settings_of(volume.labels), Json()
+    settings, shown = settings_of(volume.labels), api.Schedules()
     if (backup := settings.backup) is not None or volume.backup.place:
         target = backup.target if backup else volume.backup.place
-        shown["Backup"] = {"Target": target, **_show_runs(volume.backup, backup, now)}
+        timing: api.BackupProgress = {}
         if backup is not None and (schedule := backup.schedule) is not None:
-            upcoming = _times(NextAt=next_time(volume.backup, schedule, now))
-            shown["Backup"] |= {"Schedule": backup.cron, "Timezone": backup.timezone, **upcoming}
+            upcoming = optional_time(next_time(volume.backup, schedule, now))
+            timing = {"Schedule": backup.cron, "Timezone": backup.timezone, **omit_zero(NextAt=upcoming)}
+        shown["Backup"] = {"Target": target, **_show_runs(volume.backup, backup, now), **timing}
         if volume.backup.run_id:
             progress = backup_status(view, volume)
             shown["Backup"] |= {"Copied": progress.copied, "Total": progress.total}
@@ -137,7 +151,7 @@ def _show_schedules(view: View, volume: Volume, now: int) -> Json:
     return shown
 
 
-def _show_check(view: View, volume: Volume) -> Json:
+def _show_check(view: View, volume: Volume) -> api.BackupCheck:
     """Return the check of the newest backup. `Reader` is the other node that has read it, if there is one."""
     check = volume.backup_check
     has_reader = check.finished_at and not (check.run_id or check.failures) and check.node_id != volume.node_id
@@ -146,28 +160,38 @@ def _show_check(view: View, volume: Volume) -> Json:
         "Running": bool(check.run_id),
         "Writer": check.writer,
         "Reader": name_of_node(view, check.node_id) if has_reader else "",
-        **_times(FinishedAt=check.finished_at),
+        **omit_zero(FinishedAt=optional_time(check.finished_at)),
     }
 
 
-def _show_runs(runs: VolumeRuns, plan: Plan | None, now: int) -> Json:
+def _show_runs(runs: VolumeRuns, plan: Plan | None, now: int) -> api.Runs:
     return {
         "Every": interval_at(plan, now) if plan is not None else 0,
         "Running": bool(runs.run_id),
-        **_times(StartedAt=runs.started_at, FinishedAt=runs.finished_at, DataAt=runs.data_at),
+        **omit_zero(
+            StartedAt=optional_time(runs.started_at),
+            FinishedAt=optional_time(runs.finished_at),
+            DataAt=optional_time(runs.data_at),
+        ),
         "Error": runs.error,
         "Overdue": plan is not None and is_overdue(runs, plan, now),
     }
 
 
-def _show_copies(view: View, volume: Volume, node: Node) -> Iterator[Json]:
+def _show_copies(view: View, volume: Volume, node: Node) -> Iterator[api.VolumeCopy]:
     """Yield the node's copies of the volume. An engine's volume with the same name counts, except on the home."""
-    place = {"NodeID": node.id, "Hostname": name_of_node(view, node.id)}
+    host = name_of_node(view, node.id)
     if node.id != volume.node_id and (local := _local(node, volume.spec.name)) is not None:
-        yield {**place, "ID": "", "Kind": "volume", "Size": local.size}
+        yield {"NodeID": node.id, "Hostname": host, "ID": "", "Kind": "volume", "Size": local.size}
     for copy in node.volumes.copies_of(volume.spec.name) if node.volumes is not None else ():
-        times = _times(At=copy.at, ExpiresAt=copy.expires_at)
-        yield {**place, "ID": copy.id, "Kind": api_name(copy.kind), "Size": copy.size, **times}
+        yield {
+            "NodeID": node.id,
+            "Hostname": host,
+            "ID": copy.id,
+            "Kind": api_name(copy.kind),
+            "Size": copy.size,
+            **omit_zero(At=optional_time(copy.at), ExpiresAt=optional_time(copy.expires_at)),
+        }
 
 
 def _local(node: Node | None, name: str) -> LocalVolume | None:
@@ -184,10 +208,6 @@ def _node_state(node: Node | None) -> str:
     return "drain" if node.spec.availability is Availability.DRAIN else "ready"
 
 
-def _times(**times: int) -> Json:
-    return {key: show_time(at) for key, at in times.items() if at}
-
-
 def read_target_spec(body: object) -> BackupTargetSpec:
     fields = Fields(body)
     spec = BackupTargetSpec(fields.text("Name"), fields.labels("Labels"), fields.text("URL"), fields.text("Secret"))
@@ -195,7 +215,7 @@ def read_target_spec(body: object) -> BackupTargetSpec:
     return spec
 
 
-def show_target(target: BackupTarget) -> Json:
+def show_target(target: BackupTarget) -> api.BackupTarget:
     spec = target.spec
     return {
         **show_meta(target.id, target.meta),

@@ -1,21 +1,23 @@
 """The range, the last step and the load of an autoscaled service."""
 
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
-from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import cell, facts
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.parts import View, cell, facts
 
-_LOADS = "/pyswarm/stats/autoscale"
+_LOADS = ApiPath[list[api.AutoscaleStatus]]("/pyswarm/stats/autoscale")
 
 
-def autoscale_reads(service: Json) -> list[str]:
+def autoscale_reads(service: api.Service) -> list[str]:
     return [_LOADS] if "Autoscale" in service else []
 
 
-def range_of(service: Json) -> str:
+def range_of(service: api.Service) -> str:
     return f"{service['Autoscale']['Minimum']}-{service['Autoscale']['Maximum']}"
 
 
-def autoscale_facts(service: Json) -> list[Json]:
+def autoscale_facts(service: api.Service) -> list[View]:
     if "Autoscale" not in service:
         return []
     step = service["Autoscale"].get("LastStep")
@@ -23,11 +25,11 @@ def autoscale_facts(service: Json) -> list[Json]:
     return facts(Autoscale=range_of(service), Last_step=last)
 
 
-def load_plots(cluster: Cluster, service: Json) -> list[Json]:
+def load_plots(cluster: Cluster, service: api.Service) -> list[View]:
     """Return a plot with the replicas and the load, in percent of its target. Of several loads, the highest decides."""
     if "Autoscale" not in service:
         return []
-    statuses = (item for item in cluster.responses.get(_LOADS, ()) if item["ServiceID"] == service["ID"])
+    statuses = (item for item in cluster.response(_LOADS) or () if item["ServiceID"] == service["ID"])
     loads = [load for status in statuses for load in status["Loads"] if load["Target"]]
     load = max(loads, key=lambda load: load["Value"] / load["Target"], default=None)
     replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"]

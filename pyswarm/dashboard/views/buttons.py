@@ -8,12 +8,13 @@ from core.settings.autoscale import LABEL as AUTOSCALE
 from core.settings.routes import ROUTER_NAME
 from core.settings.sidecars import SIDECAR_OF
 from pyswarm.client.workloads import main_of
-from pyswarm.dashboard.cluster import Json
+from pyswarm.common import api
 from pyswarm.dashboard.views.autoscale import range_of
+from pyswarm.dashboard.views.parts import View
 from pyswarm.dashboard.views.tasks import is_between_runs, node_name
 
 
-def fingerprint(item: Json) -> str:
+def fingerprint(item: api.Service | api.Node) -> str:
     """Return a text that changes when the present or the previous settings of `item` change.
 
     The object's version is unsuitable, because managers also change it during an update.
@@ -21,18 +22,18 @@ def fingerprint(item: Json) -> str:
     return f"{digest(item['Spec'])} {digest(item.get('PreviousSpec'))}"
 
 
-def digest(spec: Json) -> str:
+def digest(spec: object) -> str:
     """Return a digest of the settings that users change."""
-    if spec and not {AUTOSCALE, SIDECAR_OF}.isdisjoint(spec.get("Labels") or ()):
+    if isinstance(spec, dict) and not {AUTOSCALE, SIDECAR_OF}.isdisjoint(spec.get("Labels") or ()):
         spec = {**spec, "Mode": None}  # the number of replicas follows the load or the main service
     return hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def service_buttons(service: Json) -> Json:
+def service_buttons(service: api.Service) -> View:
     """Return the buttons for a service. A button with the key `field` asks the user for a value."""
-    mode: Json = service["Spec"]["Mode"]
+    mode: api.Mode = service["Spec"]["Mode"]
     image = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].partition("@")[0]
-    buttons: list[Json] = [
+    buttons: list[View] = [
         _shell(service["Spec"]["Name"]),
         *_count_buttons(service),
         {"name": "image", "text": "Change image", "field": {"label": "Image", "value": image, "kind": "text"}},
@@ -53,7 +54,7 @@ def service_buttons(service: Json) -> Json:
     return _with_target("services", service["Spec"]["Name"], service, shown)
 
 
-def _count_buttons(service: Json) -> list[Json]:
+def _count_buttons(service: api.Service) -> list[View]:
     """Return the buttons that decide how many tasks run."""
     if cron := service.get("Cron"):
         pause = {"name": "resume", "text": "Resume"} if cron["Paused"] else {"name": "pause", "text": "Pause"}
@@ -65,25 +66,25 @@ def _count_buttons(service: Json) -> list[Json]:
     return [{"name": "scale", "text": "Scale", "field": {"label": "Tasks", "value": str(replicas), "kind": "number"}}]
 
 
-def node_buttons(node: Json, has_volumes: bool = False) -> Json:
+def node_buttons(node: api.Node, has_volumes: bool = False) -> View:
     """Return the buttons for a node."""
-    drain: Json = {"name": "drain", "text": "Drain"}
+    drain: View = {"name": "drain", "text": "Drain"}
     if has_volumes:
         drain["field"] = {"label": "Move its volumes to other nodes", "value": "", "kind": "checkbox"}
     button = drain if node["Spec"]["Availability"] == "active" else {"name": "activate", "text": "Activate"}
     return _with_target("nodes", node_name({node["ID"]: node}, node["ID"]), node, [button])
 
 
-def task_buttons(name: str) -> Json:
+def task_buttons(name: str) -> View:
     """Return the buttons for the task `name`."""
     return {"name": name, "buttons": [_shell(name)]}
 
 
-def _shell(reference: str) -> Json:
+def _shell(reference: str) -> View:
     """Return the button that shows how to open a shell in a task."""
     return {"name": "shell", "text": "Shell", "command": f"pyswarm exec {reference}"}
 
 
-def _with_target(collection: str, name: str, item: Json, buttons: Sequence[Json]) -> Json:
+def _with_target(collection: str, name: str, item: api.Service | api.Node, buttons: Sequence[View]) -> View:
     target = {"collection": collection, "id": item["ID"], "shown": fingerprint(item)}
     return {"name": name, "target": target, "buttons": buttons}

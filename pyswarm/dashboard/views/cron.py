@@ -4,15 +4,15 @@ from core.clock import SECOND
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.workloads import zoned_time
-from pyswarm.dashboard.cluster import Json
-from pyswarm.dashboard.views.parts import Column, Context, Tone, age, cell, facts, link, table
+from pyswarm.common import api
+from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, facts, link, table
 from pyswarm.dashboard.views.tasks import FAILED, node_name
 
 _TONES: dict[str, Tone] = {"running": "busy", "succeeded": "good", "replaced": "idle", "skipped": "idle"}
 """All other results are bad."""
 
 
-def cron_state(cron: Json) -> Json:
+def cron_state(cron: api.Cron) -> View:
     """Return the cell that replaces the number of tasks between two runs."""
     run = cron.get("Run")
     text, tone = (_result(run), _TONES.get(run["Result"], "bad")) if run else ("no run yet", "idle")
@@ -21,7 +21,7 @@ def cron_state(cron: Json) -> Json:
     return cell(text, tone=tone, at=_ended(run) if run else 0)
 
 
-def cron_facts(service: Json) -> list[Json]:
+def cron_facts(service: api.Service) -> list[View]:
     if not (cron := service.get("Cron")):
         return []
     success = cron.get("LastSuccess")
@@ -32,23 +32,23 @@ def cron_facts(service: Json) -> list[Json]:
     )
 
 
-def runs_tables(context: Context, service: Json) -> list[Json]:
+def runs_tables(context: Context, service: api.Service) -> list[View]:
     """Return a table with a cron job's stored runs and dropped times, the newest first."""
     if not (cron := service.get("Cron")):
         return []
-    stored = (cron.get(field) for field in ("Run", "PreviousRun", "LastSuccess", "LastFailure"))
+    stored = (cron.get("Run"), cron.get("PreviousRun"), cron.get("LastSuccess"), cron.get("LastFailure"))
     runs = list({run["Iteration"]: run for run in stored if run}.values())
     runs += [
-        {"ScheduledAt": times["Last"], "Result": field.lower(), "Message": _dropped(times)}
-        for field in ("Skipped", "Missed")
-        if (times := cron.get(field))
+        {"ScheduledAt": times["Last"], "Result": result, "Message": _dropped(times)}
+        for result, times in (("skipped", cron.get("Skipped")), ("missed", cron.get("Missed")))
+        if times
     ]
     runs.sort(key=lambda run: -seconds_of(run["ScheduledAt"]))
 
-    def time(run: Json) -> str:
+    def time(run: api.CronRun) -> str:
         return zoned_time(run["ScheduledAt"], cron["Timezone"]) + (" (manual)" if run.get("Manual") else "")
 
-    columns: list[Column[Json]] = [
+    columns: list[Column[api.CronRun]] = [
         Column("Time", time),
         Column("Result", lambda run: cell(_result(run), tone=_TONES.get(run["Result"], "bad"))),
         Column("Took", _took, is_minor=True),
@@ -61,7 +61,7 @@ def runs_tables(context: Context, service: Json) -> list[Json]:
     ]
 
 
-def _log(context: Context, service: Json, run: Json) -> Json:
+def _log(context: Context, service: api.Service, run: api.CronRun) -> Cell:
     """Return a link to the log of one of the run's tasks, preferably of one that has failed."""
     tasks = [
         task
@@ -74,19 +74,19 @@ def _log(context: Context, service: Json, run: Json) -> Json:
     return cell(f"on {node_name(context.cluster.nodes, task['NodeID'])}", to=link("task", task["ID"], "logs"))
 
 
-def _dropped(times: Json) -> str:
-    return f"{times['Count']} times: {times['Reason']}" if times["Count"] > 1 else str(times["Reason"])
+def _dropped(times: api.DroppedTimes) -> str:
+    return f"{times['Count']} times: {times['Reason']}" if times["Count"] > 1 else times["Reason"]
 
 
-def _took(run: Json) -> str:
+def _took(run: api.CronRun) -> str:
     if "EndedAt" not in run:
         return ""
     return format_duration(round(max(0, _ended(run) - seconds_of(run["StartedAt"]))) * SECOND)
 
 
-def _ended(run: Json) -> float:
+def _ended(run: api.CronRun) -> float:
     return seconds_of(run.get("EndedAt", ""))
 
 
-def _result(run: Json) -> str:
-    return str(run["Result"]).replace("-", " ")
+def _result(run: api.CronRun) -> str:
+    return run["Result"].replace("-", " ")

@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 
 from pyswarm.client.formatting import natural_sort_key
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.nodes import nodes_table
-from pyswarm.dashboard.views.parts import Context
+from pyswarm.dashboard.views.parts import Context, View
 from pyswarm.dashboard.views.routes import routes_by_service
 from pyswarm.dashboard.views.services import image_of, services_table
 from pyswarm.dashboard.views.task_table import show_state, tasks_table
@@ -13,7 +14,7 @@ from pyswarm.dashboard.views.tasks import Slot, is_wanted, name_of, node_name
 from pyswarm.dashboard.views.volume_table import volumes_tables
 
 
-def find_page(context: Context) -> Json:
+def find_page(context: Context) -> View:
     """Return the objects whose names, states or other texts contain all words of the query `q`."""
     cluster, text = context.cluster, context.page.query.get("q", "")
     words = text.lower().split()
@@ -39,16 +40,16 @@ def _has(words: Iterable[str], texts: Iterable[str]) -> bool:
     return all(word in whole for word in words)
 
 
-def _of_service(service: Json, routes: dict[str, list[Json]]) -> tuple[str, ...]:
+def _of_service(service: api.Service, routes: dict[str, list[api.Route]]) -> tuple[str, ...]:
     return service["Spec"]["Name"], image_of(service), *(route["Key"] for route in routes.get(service["ID"], ()))
 
 
-def _of_node(node: Json, names: dict[str, str]) -> tuple[str, ...]:
+def _of_node(node: api.Node, names: dict[str, str]) -> tuple[str, ...]:
     status = node["Status"]
     return names[node["ID"]], node["ID"], status["State"], status.get("Addr", ""), node["Spec"]["Availability"]
 
 
-def _of_task(cluster: Cluster, task: Json, names: dict[str, str]) -> tuple[str, ...]:
+def _of_task(cluster: Cluster, task: api.ShortTask, names: dict[str, str]) -> tuple[str, ...]:
     """Return the searched texts of a task. If `is_wanted` is false for the task, these are only its IDs and its
     error."""
     status = task["Status"]
@@ -56,4 +57,4 @@ def _of_task(cluster: Cluster, task: Json, names: dict[str, str]) -> tuple[str, 
     own = (task["ID"], container, status.get("Err", ""))
     if not is_wanted(task):
         return own
-    return (*own, name_of(cluster, task), names.get(task.get("NodeID", ""), ""), show_state(cluster, task)["text"])
+    return (*own, name_of(cluster, task), names.get(task.get("NodeID", ""), ""), str(show_state(cluster, task)["text"]))

@@ -2,17 +2,18 @@
 
 from collections.abc import Sequence
 
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
-from pyswarm.dashboard.cluster import Json
-from pyswarm.dashboard.views.parts import Column, Context, age, table
+from pyswarm.common import api
+from pyswarm.dashboard.views.parts import Column, Context, View, age, table
 
 
-def history_of(service_id: str) -> str:
+def history_of(service_id: str) -> ApiPath[api.History]:
     """Return the path of a service's history in the API."""
-    return f"/pyswarm/services/{service_id}/history"
+    return ApiPath(f"/pyswarm/services/{service_id}/history")
 
 
-def events_table(context: Context, events: Sequence[Json], title: str) -> Json:
+def events_table(context: Context, events: Sequence[api.HistoryEntry], title: str) -> View:
     """Return a table of events, the newest first."""
     numbered = list(enumerate(events))[::-1]
     return table(
@@ -20,7 +21,7 @@ def events_table(context: Context, events: Sequence[Json], title: str) -> Json:
     )
 
 
-_COLUMNS: list[Column[tuple[int, Json]]] = [
+_COLUMNS: list[Column[tuple[int, api.HistoryEntry]]] = [
     Column("Ago", lambda item: age(seconds_of(item[1]["LastTime"]))),
     Column("Event", lambda item: item[1]["Event"]),
     Column("Details", lambda item: item[1]["Details"]),

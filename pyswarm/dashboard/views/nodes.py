@@ -3,10 +3,11 @@
 from collections import Counter
 
 from pyswarm.client.formatting import natural_sort_key
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.buttons import node_buttons
 from pyswarm.dashboard.views.figures import plots, show_size, usage_columns
-from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, facts, link, missing, table
+from pyswarm.dashboard.views.parts import Column, Context, Tone, View, cell, facts, link, missing, table
 from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_running, is_wanted, node_name
@@ -15,36 +16,36 @@ from pyswarm.dashboard.views.volume_table import folders_tables, volumes_on, vol
 _AVAILABILITIES = {"pause": "paused", "drain": "drained"}
 
 
-def nodes_page(context: Context) -> Json:
+def nodes_page(context: Context) -> View:
     nodes = sorted(context.cluster.nodes.values(), key=lambda node: natural_sort_key(_name(node)))
     return {"title": "Nodes", "area": "nodes", "parts": [nodes_table(context, nodes)]}
 
 
-def nodes_table(context: Context, nodes: list[Json], empty: str = "") -> Json:
+def nodes_table(context: Context, nodes: list[api.Node], empty: str = "") -> View:
     """Return a table of nodes, those that are not ready first."""
     tasks = Counter(task["NodeID"] for task in context.cluster.tasks.values() if is_running(context.cluster, task))
-    columns: list[Column[Json]] = [
+    columns: list[Column[api.Node]] = [
         Column(
             "Node", lambda node: cell(_name(node), to=link("node", node["ID"])), lambda n: natural_sort_key(_name(n))
         ),
-        Column("State", show_state, lambda node: show_state(node)["text"]),
-        Column("Role", show_role, lambda node: show_role(node)["text"]),
+        Column("State", show_state, lambda node: str(show_state(node)["text"])),
+        Column("Role", show_role, lambda node: str(show_role(node)["text"])),
         Column("Tasks", lambda node: str(tasks[node["ID"]]), lambda node: tasks[node["ID"]], is_number=True),
-        *usage_columns(context.usage.nodes, lambda node: str(node["ID"])),
+        *usage_columns(context.usage.nodes, lambda node: node["ID"]),
         Column("Address", lambda node: node["Status"].get("Addr", ""), is_minor=True),
         Column("Message", lambda node: node["Status"].get("Message", ""), is_minor=True),
     ]
     rows = sorted(nodes, key=lambda node: node["Status"]["State"] == "ready")
-    return table(context.page, columns, rows, lambda node: str(node["ID"]), title="Nodes", empty=empty)
+    return table(context.page, columns, rows, lambda node: node["ID"], title="Nodes", empty=empty)
 
 
-def find_node(cluster: Cluster, name: str) -> Json:
+def find_node(cluster: Cluster, name: str) -> api.Node | None:
     """Return the node with this name or ID, or None. If several nodes have the name, prefer one that is ready."""
     named = (node for node in cluster.nodes.values() if _name(node) == name)
     return cluster.nodes.get(name) or max(named, key=lambda node: node["Status"]["State"] == "ready", default=None)
 
 
-def node_page(context: Context) -> Json:
+def node_page(context: Context) -> View:
     cluster, name = context.cluster, context.page.path[1]
     node = find_node(cluster, name)
     if node is None:
@@ -66,7 +67,7 @@ def node_page(context: Context) -> Json:
     }
 
 
-def show_state(node: Json) -> Json:
+def show_state(node: api.Node) -> View:
     """Return the cell with the node's state. For a ready node that takes no tasks, name its availability."""
     state, availability = node["Status"]["State"], node["Spec"]["Availability"]
     if state != "ready":
@@ -75,7 +76,7 @@ def show_state(node: Json) -> Json:
     return cell(_AVAILABILITIES.get(availability, state), tone=tone)
 
 
-def show_role(node: Json) -> Json:
+def show_role(node: api.Node) -> View:
     manager = node.get("ManagerStatus")
     if manager is None:
         return cell(node["Spec"]["Role"])
@@ -84,7 +85,7 @@ def show_role(node: Json) -> Json:
     return cell("leader" if manager.get("Leader") else "manager")
 
 
-def _facts(node: Json) -> list[Json]:
+def _facts(node: api.Node) -> list[View]:
     description = node.get("Description") or {}
     resources, platform = description.get("Resources") or {}, description.get("Platform") or {}
     labels = ", ".join(f"{key}={value}" for key, value in sorted((node["Spec"].get("Labels") or {}).items()))
@@ -102,5 +103,5 @@ def _facts(node: Json) -> list[Json]:
     )
 
 
-def _name(node: Json) -> str:
+def _name(node: api.Node) -> str:
     return node_name({node["ID"]: node}, node["ID"])

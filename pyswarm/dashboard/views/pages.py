@@ -3,12 +3,12 @@
 from collections.abc import Callable, Mapping
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.find import find_page
 from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
-from pyswarm.dashboard.views.parts import Context, Page, cell, link
+from pyswarm.dashboard.views.parts import Context, Page, View, cell, link, views_in
 from pyswarm.dashboard.views.problems import problem_parts, problem_reads
 from pyswarm.dashboard.views.routes import route_reads, routes_page
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
@@ -18,7 +18,7 @@ from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import node_name
 from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 
-_LISTS: Mapping[str, Callable[[Context], Json]] = {
+_LISTS: Mapping[str, Callable[[Context], View]] = {
     "nodes": nodes_page,
     "stacks": stacks_page,
     "routes": routes_page,
@@ -27,7 +27,7 @@ _LISTS: Mapping[str, Callable[[Context], Json]] = {
     "images": images_page,
     "find": find_page,
 }
-_OBJECTS: Mapping[str, Callable[[Context], Json]] = {
+_OBJECTS: Mapping[str, Callable[[Context], View]] = {
     "service": service_page,
     "task": task_page,
     "node": node_page,
@@ -71,14 +71,14 @@ def image_to_look_up(page: Page, cluster: Cluster) -> str:
     return pinned_image(service) if service else ""
 
 
-def usage_query(page: Page, cluster: Cluster, view: Json) -> Json:
+def usage_query(page: Page, cluster: Cluster, view: View) -> Mapping[str, object] | None:
     """Return the query for the usage of the tasks that `view` shows, or None if it shows no tasks.
 
     On the page of a service or node, all of its tasks are measured, so that the query stays the same when tasks are
     replaced. If a service has too many tasks, all are measured only while the page sorts them by their usage.
     """
-    keys = {row["key"] for part in view["parts"] for row in part.get("rows", ())} | set(page.path[1:2])
-    tasks = sorted(keys & cluster.tasks.keys())
+    keys = {row["key"] for part in views_in(view, "parts") for row in views_in(part, "rows")} | set(page.path[1:2])
+    tasks = sorted(cluster.tasks.keys() & keys)
     if not tasks:
         return None
     filters, first = {"id": tasks}, cluster.tasks[tasks[0]]
@@ -90,7 +90,7 @@ def usage_query(page: Page, cluster: Cluster, view: Json) -> Json:
     return {"filters": filters, "interval": _USAGE_SECONDS}
 
 
-def view_of(context: Context) -> Json:
+def view_of(context: Context) -> View:
     """Return the whole view of a page."""
     cluster, path = context.cluster, context.page.path
     common = _common(cluster, context.now)
@@ -105,15 +105,15 @@ def view_of(context: Context) -> Json:
     return {**make(context), **common}
 
 
-def _common(cluster: Cluster, now: float) -> Json:
+def _common(cluster: Cluster, now: float) -> View:
     """Return the summary of the cluster. If the data is outdated, also return the reason."""
-    shown: Json = {"summary": _summary(cluster), "node": node_name(cluster.nodes, cluster.own_id)}
+    shown: View = {"summary": _summary(cluster), "node": node_name(cluster.nodes, cluster.own_id)}
     if cluster.lost_at is not None and (now > cluster.lost_at + _LOST_SECONDS or not cluster.is_complete):
         shown["lost"] = {"at": cluster.lost_at, "reason": cluster.lost_reason, "managers": cluster.managers}
     return shown
 
 
-def _summary(cluster: Cluster) -> list[Json]:
+def _summary(cluster: Cluster) -> list[View]:
     managers = [node["ManagerStatus"] for node in cluster.nodes.values() if node.get("ManagerStatus")]
     reachable = sum(manager["Reachability"] == "reachable" for manager in managers)
     ready = sum(node["Status"]["State"] == "ready" for node in cluster.nodes.values())
@@ -127,11 +127,11 @@ def _summary(cluster: Cluster) -> list[Json]:
     ]
 
 
-def _share(noun: str, good: int, total: int) -> Json:
+def _share(noun: str, good: int, total: int) -> View:
     return cell(f"{good:,}/{total:,} {noun}", tone="" if good == total else "busy")
 
 
-def home(context: Context) -> Json:
+def home(context: Context) -> View:
     cluster = context.cluster
     parts = problem_parts(context)
     if cluster.services:

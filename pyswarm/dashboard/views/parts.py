@@ -2,15 +2,21 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, TypeVar
 from urllib.parse import quote, urlencode
 
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import NO_USAGE, Usage
+
+if TYPE_CHECKING:
+    from _typeshed import SupportsRichComparison
 
 T = TypeVar("T")
 Tone = Literal["", "good", "busy", "bad", "idle"]
 """What a state means for the user. The browser shows each tone as a colour and a shape."""
+View = dict[str, object]
+"""A page or a part of it, as JSON for the browser."""
+Cell = str | View
 PAGE_ROWS = 100
 
 
@@ -42,9 +48,9 @@ class Context:
 @dataclass(frozen=True)
 class Column(Generic[T]):
     title: str
-    show: Callable[[T], Json]
+    show: Callable[[T], Cell]
     """Returns the cell of an item: a text, or the result of `cell`."""
-    order: Callable[[T], Any] | None = None
+    order: "Callable[[T], SupportsRichComparison] | None" = None
     """Returns the value by which the column sorts the items. Without it, users cannot sort by the column."""
     is_number: bool = False
     is_minor: bool = False
@@ -53,11 +59,16 @@ class Column(Generic[T]):
     """Whether long texts of the column may be wrapped. The last column is always wrapped."""
 
 
+def views_in(view: View, key: str) -> list[View]:
+    """Return the inner views under `key`, such as the `parts` of a page or the `rows` of a table."""
+    return inner if isinstance(inner := view.get(key), list) else []
+
+
 def link(*path: str) -> str:
     return "/" + "/".join(quote(part, safe="") for part in path)
 
 
-def cell(text: str, *, to: str = "", tone: Tone = "", **more: Json) -> Json:
+def cell(text: str, *, to: str = "", tone: Tone = "", **more: object) -> View:
     """Return a cell with a link or a tone.
 
     `more` are further fields: `at` is a time that the browser shows as an age, and `command` a text to copy.
@@ -65,12 +76,12 @@ def cell(text: str, *, to: str = "", tone: Tone = "", **more: Json) -> Json:
     return {"text": text, **{key: value for key, value in {"to": to, "tone": tone, **more}.items() if value}}
 
 
-def age(seconds: float, **more: Json) -> Json:
+def age(seconds: float, tone: Tone = "") -> Cell:
     """Return a cell with the age of a time, given in seconds since 1970. For 0, return an empty text."""
-    return cell("", at=seconds, **more) if seconds > 0 else ""
+    return cell("", at=seconds, tone=tone) if seconds > 0 else ""
 
 
-def facts(**values: Json) -> list[Json]:
+def facts(**values: object) -> list[View]:
     """Return labelled values for the heading of a page, without those that are empty."""
     return [
         {"label": label.replace("_", " "), "value": value}
@@ -79,7 +90,7 @@ def facts(**values: Json) -> list[Json]:
     ]
 
 
-def tabs(page: Page, base: Sequence[str], names: Mapping[str, str]) -> list[Json]:
+def tabs(page: Page, base: Sequence[str], names: Mapping[str, str]) -> list[View]:
     """Return the links to the parts of a page. `names` maps the last part of each path to a title."""
     current = page.path[len(base)] if len(page.path) > len(base) else ""
     return [
@@ -88,7 +99,7 @@ def tabs(page: Page, base: Sequence[str], names: Mapping[str, str]) -> list[Json
     ]
 
 
-def missing(noun: str, name: str) -> Json:
+def missing(noun: str, name: str) -> View:
     """Return the view for an object that does not exist."""
     return {
         "title": name,
@@ -104,7 +115,7 @@ def table(
     *,
     title: str = "",
     empty: str = "",
-) -> Json:
+) -> View:
     """Return one page of a table, without minor columns that are empty.
 
     `items` keep their order if the user sorts by no column.
@@ -130,13 +141,13 @@ def table(
     }
 
 
-def _has_text(shown: Json) -> bool:
+def _has_text(shown: Cell) -> bool:
     return bool(shown and shown != cell(""))
 
 
-def _heading(page: Page, column: Column[T], chosen: str, descending: bool) -> Json:
+def _heading(page: Page, column: Column[T], chosen: str, descending: bool) -> View:
     name = column.title.lower()
-    shown: Json = {"title": column.title}
+    shown: View = {"title": column.title}
     if column.is_number:
         shown["number"] = True
     if column.is_minor:
@@ -159,11 +170,11 @@ def _start(page: Page, count: int) -> int:
     return start // PAGE_ROWS * PAGE_ROWS if start < count else 0
 
 
-def _pages(page: Page, start: int, count: int) -> Json:
+def _pages(page: Page, start: int, count: int) -> View:
     """Return the links to the previous and next rows, if there are any."""
     if count <= PAGE_ROWS:
         return {}
-    shown: Json = {"range": f"{start + 1:,} to {min(start + PAGE_ROWS, count):,} of {count:,}"}
+    shown: View = {"range": f"{start + 1:,} to {min(start + PAGE_ROWS, count):,} of {count:,}"}
     if start:
         shown["previous"] = page.link(start=str(start - PAGE_ROWS) if start > PAGE_ROWS else "")
     if start + PAGE_ROWS < count:

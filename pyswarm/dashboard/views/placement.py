@@ -1,17 +1,17 @@
 """Which nodes can run a task, and why the others cannot."""
 
 from pyswarm.client.formatting import natural_sort_key
-from pyswarm.dashboard.cluster import Json
-from pyswarm.dashboard.views.parts import Column, Context, cell, link, table
+from pyswarm.common import api
+from pyswarm.dashboard.views.parts import Column, Context, View, cell, link, table
 from pyswarm.dashboard.views.reasons import split_reason
 
 
-def placement_table(context: Context, explanation: Json) -> Json:
+def placement_table(context: Context, explanation: api.Explanation) -> View:
     """Return a table of the nodes in the API's response to `explain`."""
-    return table(context.page, _COLUMNS, explanation["Nodes"], lambda node: str(node["ID"]), title="Nodes")
+    return table(context.page, _COLUMNS, explanation["Nodes"], lambda node: node["ID"], title="Nodes")
 
 
-def _verdict(node: Json) -> Json:
+def _verdict(node: api.NodeVerdict) -> View:
     reasons = [reason for objection in node["Objections"] for reason in objection["Reasons"]]
     if failures := node.get("Failures"):
         reasons.append(failures)
@@ -20,7 +20,7 @@ def _verdict(node: Json) -> Json:
     return {"list": [split_reason(reason) for reason in reasons]}
 
 
-_COLUMNS: list[Column[Json]] = [
+_COLUMNS: list[Column[api.NodeVerdict]] = [
     Column(
         "Node",
         lambda node: cell(node["Hostname"], to=link("node", node["ID"])),

@@ -4,15 +4,16 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
 from pyswarm.client.texts.services import port_ranges
-from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import cell
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.parts import Cell, View, cell
 from pyswarm.dashboard.views.tasks import is_running
 
 _Address = IPv4Address | IPv6Address
 _HTTPS = {"443", "8443"}
 
 
-def service_ports(cluster: Cluster, service: Json) -> Json:
+def service_ports(cluster: Cluster, service: api.Service) -> Cell:
     """Return the cell with the service's ports.
 
     A port of the routing mesh links to the dashboard's node, because the browser may know that node only as the end of
@@ -26,7 +27,7 @@ def service_ports(cluster: Cluster, service: Json) -> Json:
     return {"items": items} if items else ""
 
 
-def task_ports(cluster: Cluster, task: Json) -> Json:
+def task_ports(cluster: Cluster, task: api.ShortTask) -> Cell:
     """Return the cell with the ports that a running task has on its node."""
     ports = (task["Status"].get("PortStatus") or {}).get("Ports")
     if not ports or not is_running(cluster, task):
@@ -34,16 +35,18 @@ def task_ports(cluster: Cluster, task: Json) -> Json:
     return {"items": list(_items(ports, _address(cluster, task["NodeID"])))}
 
 
-def ports_text(ports: Sequence[Json]) -> str:
+def ports_text(ports: Sequence[api.Port]) -> str:
     """Return a text such as `8080 → 80, 127.0.0.1:53 → 53/udp (host)`."""
-    return ", ".join(item["text"] for item in _items(ports, None))
+    return ", ".join(str(item["text"]) for item in _items(ports, None))
 
 
-def _items(ports: Sequence[Json], node: _Address | None) -> Iterator[Json]:
+def _items(ports: Sequence[api.Port], node: _Address | None) -> Iterator[View]:
     """Yield a cell for each port or range of ports. If the address of a `node` is given, TCP ports are links."""
-    groups: dict[tuple[bool, str], list[Json]] = {}
+    groups: dict[tuple[bool, str], list[api.Port]] = {}
     for port in ports:
-        plain = {"Protocol": port["Protocol"], **{key: port.get(key, 0) for key in ("PublishedPort", "TargetPort")}}
+        plain = api.Port(
+            Protocol=port["Protocol"], PublishedPort=port.get("PublishedPort", 0), TargetPort=port.get("TargetPort", 0)
+        )
         groups.setdefault((_is_on_host(port), port.get("HostIP", "")), []).append(plain)
     for (is_on_host, host_ip), group in groups.items():
         prefix = f"{_host(ip_address(host_ip))}:" if host_ip else ""
@@ -80,5 +83,5 @@ def _host(address: _Address) -> str:
     return f"[{address}]" if address.version == 6 else str(address)
 
 
-def _is_on_host(port: Json) -> bool:
-    return bool(port.get("PublishMode") == "host")
+def _is_on_host(port: api.Port) -> bool:
+    return port.get("PublishMode") == "host"

@@ -4,10 +4,12 @@ import json
 from collections.abc import Iterable, Sequence
 from urllib.parse import urlencode
 
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.texts.findings import ERROR, WARNING
 from pyswarm.client.texts.reasons import objections
-from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import Context, Page, Tone, cell, link
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.parts import Context, Page, Tone, View, cell, link
 from pyswarm.dashboard.views.reasons import split_reason, with_command, with_commands
 
 _MAX_PROBLEMS = 20
@@ -18,18 +20,18 @@ _PAGES = {"cluster": ("Cluster", "nodes"), "image": ("Images", "images"), "path"
 """The titles and pages of subjects that have no page of their own. All findings of such a type share one item."""
 
 
-def explanation_of(service_id: str) -> str:
+def explanation_of(service_id: str) -> ApiPath[api.Explanation]:
     """Return the path of the API's call that explains where the tasks of a service can run."""
-    return f"/pyswarm/services/{service_id}/explain"
+    return ApiPath(f"/pyswarm/services/{service_id}/explain")
 
 
-def findings_path(page: Page) -> str:
+def findings_path(page: Page) -> ApiPath[list[api.Finding]]:
     """Return the path of the API's call for the page's findings; empty if the page shows none."""
     kind, name = (*page.path, "", "")[:2]
     if kind not in ("", "service", "stack", "node", "volume", "volumes"):
-        return ""
+        return ApiPath("")
     filters = {kind: [name]} if kind in ("service", "stack") else {}
-    return "/pyswarm/findings?" + urlencode({"filters": json.dumps({**filters, "severity": [ERROR, WARNING]})})
+    return ApiPath("/pyswarm/findings?" + urlencode({"filters": json.dumps({**filters, "severity": [ERROR, WARNING]})}))
 
 
 def problem_reads(cluster: Cluster, page: Page) -> list[str]:
@@ -39,7 +41,7 @@ def problem_reads(cluster: Cluster, page: Page) -> list[str]:
     return [path, *explained] if (path := findings_path(page)) else []
 
 
-def problem_parts(context: Context) -> list[Json]:
+def problem_parts(context: Context) -> list[View]:
     """Return the part that lists the page's problems, or no part if there are none."""
     if not context.cluster.has_findings:
         return [{"kind": "text", "tone": "busy", **with_commands(_TOO_OLD)}]
@@ -48,11 +50,11 @@ def problem_parts(context: Context) -> list[Json]:
     return [{"kind": "problems", "items": shown, "more": len(found) - len(shown)}] if shown else []
 
 
-def _by_owner(cluster: Cluster, page: Page) -> dict[tuple[str, str], list[Json]]:
+def _by_owner(cluster: Cluster, page: Page) -> dict[tuple[str, str], list[api.Finding]]:
     """Group the page's findings by the name and the link of the object under which they are shown."""
     kind, name = (*page.path, "", "")[:2]
-    found: dict[tuple[str, str], list[Json]] = {}
-    for finding in cluster.responses.get(findings_path(page), ()):
+    found: dict[tuple[str, str], list[api.Finding]] = {}
+    for finding in cluster.response(findings_path(page)) or ():
         subject = finding["Subject"]
         is_own = subject["Type"] == kind and name in (subject.get("Name"), subject.get("ID"))
         if is_own or kind in ("", "service", "stack") or (kind == "volumes" and subject["Type"] in ("volume", "path")):
@@ -60,7 +62,7 @@ def _by_owner(cluster: Cluster, page: Page) -> dict[tuple[str, str], list[Json]]
     return {owner: sorted(items, key=lambda item: item["Severity"] != ERROR) for owner, items in found.items()}
 
 
-def _owner(finding: Json) -> tuple[str, str]:
+def _owner(finding: api.Finding) -> tuple[str, str]:
     subject = finding["Subject"]
     if subject["Type"] in _PAGES:
         title, page = _PAGES[subject["Type"]]
@@ -70,7 +72,7 @@ def _owner(finding: Json) -> tuple[str, str]:
     return finding["Services"][0], link("service", finding["Services"][0])
 
 
-def _show(context: Context, name: str, to: str, findings: Sequence[Json]) -> Json:
+def _show(context: Context, name: str, to: str, findings: Sequence[api.Finding]) -> View:
     """Return one item for the browser. On the page of the object itself, leave out the name."""
     first, is_named = findings[0], to != link(*context.page.path)
     tone: Tone = "bad" if first["Severity"] == ERROR else "busy"
@@ -87,9 +89,9 @@ def _show(context: Context, name: str, to: str, findings: Sequence[Json]) -> Jso
     }
 
 
-def _lines(cluster: Cluster, finding: Json) -> Iterable[Json]:
+def _lines(cluster: Cluster, finding: api.Finding) -> Iterable[View]:
     yield with_commands(finding["Message"])
     if "Remedy" in finding:
         yield with_command(finding["Remedy"], finding.get("Command", ""))
     if finding["Code"] == "placement":
-        yield from map(split_reason, objections(cluster.responses.get(explanation_of(finding["Subject"]["ID"]), {})))
+        yield from map(split_reason, objections(cluster.response(explanation_of(finding["Subject"]["ID"]))))

@@ -2,25 +2,24 @@
 
 import re
 
-from pyswarm.dashboard.cluster import Json
-from pyswarm.dashboard.views.parts import cell
+from pyswarm.dashboard.views.parts import View, cell
 
 _COMMAND = ": pyswarm "
 _QUOTED = re.compile(r"`((?:pyswarm|docker) [^`]+)`")
 
 
-def split_reason(reason: str) -> Json:
+def split_reason(reason: str) -> View:
     """Split the reason into its text and the command that helps, so that the user can copy the command."""
     _, found, command = reason.rpartition(_COMMAND)
     return with_command(reason, f"pyswarm {command}" if found else "")
 
 
-def with_command(text: str, command: str) -> Json:
+def with_command(text: str, command: str) -> View:
     """Return a cell for a text that ends with `command`, which the user can copy. `command` may be empty."""
     return {**with_commands(text.removesuffix(f": {command}")), "command": command} if command else with_commands(text)
 
 
-def with_commands(text: str) -> Json:
+def with_commands(text: str) -> View:
     """Return a cell in which the user can copy the commands between backticks."""
     parts = _QUOTED.split(text)
     spans = [{"command": part} if number % 2 else part for number, part in enumerate(parts) if part]

@@ -3,31 +3,33 @@
 from collections.abc import Sequence
 
 from core.settings.releases import ACTIVE, State
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
-from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import Column, Context, Tone, age, cell, link, table
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, link, table
 
 _TONES: dict[str, Tone] = {State.SUCCEEDED: "good", State.SUPERSEDED: "idle", **dict.fromkeys(ACTIVE, "busy")}
 
 
-def releases_path(stack: str) -> str:
-    return link("pyswarm", "stacks", stack, "releases")
+def releases_path(stack: str) -> ApiPath[list[api.Release]]:
+    return ApiPath(link("pyswarm", "stacks", stack, "releases"))
 
 
-def releases_of(cluster: Cluster, stack: str) -> list[Json]:
+def releases_of(cluster: Cluster, stack: str) -> list[api.Release]:
     """Return the stack's releases, the newest first; none until they are read, or if the cluster has no releases."""
-    return list(cluster.responses.get(releases_path(stack)) or ())
+    return list(cluster.response(releases_path(stack)) or ())
 
 
-def last_release(releases: Sequence[Json]) -> Json:
+def last_release(releases: Sequence[api.Release]) -> Cell:
     """Return a cell with the number and the state of the newest release, which also identifies this state."""
     if not releases:
         return ""
     return cell(f"{releases[0]['Number']} {releases[0]['State']}", tone=_TONES.get(releases[0]["State"], "bad"))
 
 
-def release_buttons(stack: str, releases: Sequence[Json]) -> Json:
+def release_buttons(stack: str, releases: Sequence[api.Release]) -> View | None:
     """Return Cancel while a release runs, and else Roll back if there is a release to return to."""
     is_active = bool(releases) and releases[0]["State"] in ACTIVE
     if len(releases) < 2 and not is_active:
@@ -39,12 +41,12 @@ def release_buttons(stack: str, releases: Sequence[Json]) -> Json:
     return {"name": stack, "target": target, "buttons": [button]}
 
 
-def releases_table(context: Context, releases: Sequence[Json]) -> Json:
+def releases_table(context: Context, releases: Sequence[api.Release]) -> View:
     empty = "The stack has no releases. Only `pyswarm stack deploy` makes them."
     return table(context.page, _COLUMNS, releases, lambda item: str(item["Number"]), empty=empty)
 
 
-_COLUMNS: list[Column[Json]] = [
+_COLUMNS: list[Column[api.Release]] = [
     Column("Release", lambda item: last_release([item])),
     Column("Ago", lambda item: age(seconds_of(item["CreatedAt"]))),
     Column("By", author_of, is_minor=True),

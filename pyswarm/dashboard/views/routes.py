@@ -1,47 +1,51 @@
 """Routes as links, and the tables of routes on their own page and on those of services and stacks."""
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import Literal
 
 from core.settings.routes import PREFIX, is_wildcard
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import ERROR, PROGRESS, WARNING
 from pyswarm.client.texts.traffic import error_text, latency_text
-from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, cell, link, table
 from pyswarm.dashboard.views.reasons import with_commands
 
-_ROUTES = "/pyswarm/routes"
-_TRAFFIC = "/pyswarm/stats/routes"
+_ROUTES = ApiPath[list[api.Route]]("/pyswarm/routes")
+_TRAFFIC = ApiPath[list[api.RouteTraffic]]("/pyswarm/stats/routes")
 _FIRST_ROUTE = "pyswarm service update --route-add host=shop.example.com,port=8000 web"
 _TONES: dict[str, Tone] = {ERROR: "bad", WARNING: "busy", PROGRESS: "busy"}
+_Figure = Literal["Requests", "ClientErrors", "ServerErrors", "Latency"]
 _MAX_LINKS = 3
 _DAY = 86400
 
 
-def route_reads(services: Iterable[Json], with_traffic: bool) -> list[str]:
+def route_reads(services: Iterable[api.Service], with_traffic: bool) -> list[str]:
     """Return the paths of the API calls about routes, if one of the services has routes."""
     if not any(label.startswith(PREFIX) for service in services for label in service["Spec"].get("Labels") or ()):
         return []
     return [_ROUTES, _TRAFFIC] if with_traffic else [_ROUTES]
 
 
-def routes_by_service(cluster: Cluster) -> dict[str, list[Json]]:
+def routes_by_service(cluster: Cluster) -> dict[str, list[api.Route]]:
     """Return the routes by the ID of their service."""
-    found: dict[str, list[Json]] = {}
-    for route in cluster.responses.get(_ROUTES, ()):
+    found: dict[str, list[api.Route]] = {}
+    for route in cluster.response(_ROUTES) or ():
         service = cluster.services.get(route["ServiceID"])
         if service is not None and route_reads([service], False):  # the list is not read again after the last route
             found.setdefault(route["ServiceID"], []).append(route)
     return found
 
 
-def route_links(routes: Sequence[Json]) -> Json:
+def route_links(routes: Sequence[api.Route]) -> Cell:
     """Return a cell with links to the first routes."""
     more = [f"{len(routes) - _MAX_LINKS} more"] if len(routes) > _MAX_LINKS else []
     return {"items": [*map(_link, routes[:_MAX_LINKS]), *more]} if routes else ""
 
 
-def routes_page(context: Context) -> Json:
+def routes_page(context: Context) -> View:
     services = list(context.cluster.services.values())
     parts = routes_tables(context, services)
     if not parts and route_reads(services, False) and _ROUTES not in context.cluster.responses:
@@ -50,25 +54,27 @@ def routes_page(context: Context) -> Json:
     return {"title": "Routes", "area": "routes", "parts": parts or [empty]}
 
 
-def routes_tables(context: Context, services: Iterable[Json]) -> list[Json]:
+def routes_tables(context: Context, services: Iterable[api.Service]) -> list[View]:
     """Return a table of the services' routes, those that do not answer first; no table if there are no routes."""
     known = routes_by_service(context.cluster)
     rows = [route for service in services for route in known.get(service["ID"], ())]
     rows.sort(key=lambda route: (route["Answers"], natural_sort_key(route["Key"])))
-    traffic = {(item["ServiceID"], item["Route"]): item for item in context.cluster.responses.get(_TRAFFIC, ())}
+    traffic = {(item["ServiceID"], item["Route"]): item for item in context.cluster.response(_TRAFFIC) or ()}
 
-    def figure(title: str, field: str, text: Callable[[Json], str], is_minor: bool = True) -> Column[Json]:
-        def show(route: Json) -> str:
+    def figure(
+        title: str, field: _Figure, text: Callable[[api.Traffic], str], is_minor: bool = True
+    ) -> Column[api.Route]:
+        def show(route: api.Route) -> str:
             found = traffic.get((route["ServiceID"], route["Key"]))
             return text(found) if found else ""
 
-        def order(route: Json) -> float:
-            return float(traffic.get((route["ServiceID"], route["Key"]), {}).get(field, 0))
+        def order(route: api.Route) -> float:
+            return found[field] if (found := traffic.get((route["ServiceID"], route["Key"]))) else 0
 
         return Column(title, show, order, is_number=True, is_minor=is_minor)
 
     service = Column("Service", _service, lambda route: natural_sort_key(route["ServiceName"]), is_minor=True)
-    columns: list[Column[Json]] = [
+    columns: list[Column[api.Route]] = [
         Column("Route", _link, lambda route: natural_sort_key(route["Key"]), is_long=True),
         *([] if context.page.path[:1] == ("service",) else [service]),
         figure("Requests/min", "Requests", lambda item: f"{item['Requests']:,}", is_minor=False),
@@ -82,28 +88,28 @@ def routes_tables(context: Context, services: Iterable[Json]) -> list[Json]:
     return [shown] if rows else []
 
 
-def _link(route: Json) -> Json:
+def _link(route: api.Route) -> View:
     """The daemon has checked the host name and the path, and chosen the scheme. A wildcard is no address."""
     text = route["URL"].removeprefix("https://").removesuffix("/")
     return cell(text, href="" if is_wildcard(route["Key"]) else route["URL"])
 
 
-def _service(route: Json) -> Json:
+def _service(route: api.Route) -> View:
     return cell(route["ServiceName"], to=link("service", route["ServiceName"]))
 
 
-def _status(route: Json) -> Json:
+def _status(route: api.Route) -> View:
     first = route["Findings"][0]
     if route["Answers"] and first["Severity"] not in _TONES:
         return cell("answers", tone="good")
     return {**with_commands(first["Message"]), "tone": _TONES.get(first["Severity"], "idle")}
 
 
-def _expiry(route: Json) -> float:
-    return seconds_of((route.get("Certificate") or {}).get("NotAfter", ""))
+def _expiry(route: api.Route) -> float:
+    return seconds_of(served["NotAfter"]) if (served := route.get("Certificate")) else 0
 
 
-def _certificate(route: Json, now: float) -> str:
+def _certificate(route: api.Route, now: float) -> str:
     if not (expiry := _expiry(route)):
         return ""
     days = int((expiry - now) // _DAY)

@@ -4,14 +4,15 @@ import shlex
 
 from core.settings.labels import STACK
 from pyswarm.client.formatting import seconds_of
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.autoscale import autoscale_facts, autoscale_reads, load_plots
 from pyswarm.dashboard.views.buttons import service_buttons
 from pyswarm.dashboard.views.canary import canary_parts
 from pyswarm.dashboard.views.cron import cron_facts, runs_tables
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
-from pyswarm.dashboard.views.parts import Context, Page, age, cell, facts, link, missing, tabs
+from pyswarm.dashboard.views.parts import Context, Page, View, age, cell, facts, link, missing, tabs
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.problems import explanation_of, problem_parts
@@ -25,10 +26,10 @@ from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_wanted, log_
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
 TABS = {"": "Tasks", "logs": "Logs", "history": "History", "settings": "Settings", "placement": "Placement"}
-_LOADING: Json = {"kind": "loading"}
+_LOADING: View = {"kind": "loading"}
 
 
-def find_service(cluster: Cluster, page: Page) -> Json:
+def find_service(cluster: Cluster, page: Page) -> api.Service | None:
     """Return the service that the page shows, or None if it does not exist."""
     name = page.path[1] if len(page.path) > 1 else ""
     return next((item for item in cluster.services.values() if name in (item["Spec"]["Name"], item["ID"])), None)
@@ -39,11 +40,11 @@ def service_reads(cluster: Cluster, page: Page) -> list[str]:
     service = find_service(cluster, page)
     if service is None:
         return []
-    reads = {"history": [history_of(service["ID"])], "placement": [explanation_of(service["ID"])]}
+    reads: dict[str, list[str]] = {"history": [history_of(service["ID"])], "placement": [explanation_of(service["ID"])]}
     return reads.get(_tab(page), autoscale_reads(service))
 
 
-def service_page(context: Context) -> Json:
+def service_page(context: Context) -> View:
     cluster, page = context.cluster, context.page
     service = find_service(cluster, page)
     if service is None:
@@ -66,7 +67,7 @@ def _tab(page: Page) -> str:
     return page.path[2] if len(page.path) > 2 and page.path[2] in TABS else ""
 
 
-def _facts(cluster: Cluster, service: Json) -> list[Json]:
+def _facts(cluster: Cluster, service: api.Service) -> list[View]:
     row, stack = row_of(cluster, service), (service["Spec"].get("Labels") or {}).get(STACK, "")
     state = facts(**{"Last run" if is_between_runs(service) else "Running": show_count(row)})
     others = facts(
@@ -80,7 +81,7 @@ def _facts(cluster: Cluster, service: Json) -> list[Json]:
     return [*state, *cron_facts(service), *autoscale_facts(service), *sidecar_facts(cluster, service), *others]
 
 
-def _tasks(context: Context, service: Json) -> list[Json]:
+def _tasks(context: Context, service: api.Service) -> list[View]:
     tasks = context.cluster.tasks_of.get(service["ID"], {}).values()
     shown = [slot for slot in slots(service, tasks) if is_wanted(slot.task) or slot.last_failure]
     if any("ScheduledAt" in task for task in tasks):  # each run of a cron job has its own result and log
@@ -97,7 +98,7 @@ def _tasks(context: Context, service: Json) -> list[Json]:
     ]
 
 
-def _newer_image(cluster: Cluster, service: Json) -> list[Json]:
+def _newer_image(cluster: Cluster, service: api.Service) -> list[View]:
     """Return a hint if the registry now has another image (digest) for the tag of the service's image."""
     image = pinned_image(service)
     name, _, digest = image.partition("@")
@@ -107,22 +108,22 @@ def _newer_image(cluster: Cluster, service: Json) -> list[Json]:
     return [{"kind": "text", "text": f"The registry has a newer {image_of(service)}:", "command": command}]
 
 
-def _logs(context: Context, service: Json) -> list[Json]:
+def _logs(context: Context, service: api.Service) -> list[View]:
     return [log_part(service, f"/services/{service['ID']}/logs")]
 
 
-def _settings(context: Context, service: Json) -> list[Json]:
+def _settings(context: Context, service: api.Service) -> list[View]:
     return [settings_table(context, service)]
 
 
-def _placement(context: Context, service: Json) -> list[Json]:
-    explanation = context.cluster.responses.get(explanation_of(service["ID"]))
+def _placement(context: Context, service: api.Service) -> list[View]:
+    explanation = context.cluster.response(explanation_of(service["ID"]))
     if explanation is None:
         return [_LOADING]
     texts = [with_commands(text) for text in (explanation["Message"], *explanation.get("Volumes", ()))]
     return [*({"kind": "text", **text} for text in texts), placement_table(context, explanation)]
 
 
-def _history(context: Context, service: Json) -> list[Json]:
-    response = context.cluster.responses.get(history_of(service["ID"]))
+def _history(context: Context, service: api.Service) -> list[View]:
+    response = context.cluster.response(history_of(service["ID"]))
     return [_LOADING] if response is None else [events_table(context, response["Events"], "Last hour")]

@@ -6,12 +6,13 @@ from dataclasses import dataclass
 from pyswarm.client.formatting import natural_sort_key, short_image_name
 from pyswarm.client.texts.services import mode_and_replicas
 from pyswarm.client.workloads import main_of
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.autoscale import range_of
 from pyswarm.dashboard.views.canary import step_text
 from pyswarm.dashboard.views.cron import cron_state
 from pyswarm.dashboard.views.figures import usage_columns
-from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table
+from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, cell, link, table, views_in
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.routes import route_links, routes_by_service
 from pyswarm.dashboard.views.tasks import is_between_runs
@@ -29,33 +30,33 @@ _IN_PROGRESS = ("updating", "rolling-back")
 
 @dataclass(frozen=True)
 class Row:
-    service: Json
-    status: Json
-    update: Json
+    service: api.Service
+    status: api.ServiceStatus
+    update: View
     """The cell with the state of the last update."""
 
     @property
     def id(self) -> str:
-        return str(self.service["ID"])
+        return self.service["ID"]
 
     @property
     def name(self) -> str:
-        return str(self.service["Spec"]["Name"])
+        return self.service["Spec"]["Name"]
 
     @property
     def missing(self) -> int:
         return max(0, int(self.status["Desired"] - self.status["Running"]))
 
 
-def services_table(context: Context, services: Iterable[Json], title: str = "Services", empty: str = "") -> Json:
+def services_table(context: Context, services: Iterable[api.Service], title: str = "Services", empty: str = "") -> View:
     """Return a table of services, those with missing tasks first."""
     rows = [row_of(context.cluster, service) for service in services]
     rows.sort(key=lambda row: (not row.missing, natural_sort_key(row.name)))
     routes = routes_by_service(context.cluster)
 
-    def addresses(row: Row) -> Json:
-        cells = filter(None, (route_links(routes.get(row.id, ())), service_ports(context.cluster, row.service)))
-        items = [item for found in cells for item in found["items"]]
+    def addresses(row: Row) -> Cell:
+        cells = (route_links(routes.get(row.id, ())), service_ports(context.cluster, row.service))
+        items = [item for found in cells if isinstance(found, dict) for item in views_in(found, "items")]
         return {"items": items} if items else ""
 
     columns: list[Column[Row]] = [
@@ -65,12 +66,12 @@ def services_table(context: Context, services: Iterable[Json], title: str = "Ser
         *usage_columns(context.usage.services, lambda row: row.id),
         Column("Image", lambda row: image_of(row.service), lambda r: image_of(r.service), is_minor=True, is_long=True),
         Column("Routes and ports" if routes else "Ports", addresses, is_minor=True, is_long=bool(routes)),
-        Column("Update", lambda row: row.update, lambda row: row.update["text"], is_minor=True),
+        Column("Update", lambda row: row.update, lambda row: str(row.update["text"]), is_minor=True),
     ]
     return table(context.page, columns, rows, lambda row: row.id, title=title, empty=empty)
 
 
-def _kind(service: Json) -> Json:
+def _kind(service: api.Service) -> Cell:
     """Return what decides the number of tasks, if this is not the user."""
     if "Cron" in service:
         return f"cron {service['Cron']['Schedule']}"
@@ -79,7 +80,7 @@ def _kind(service: Json) -> Json:
     return (main := main_of(service["Spec"])) and cell(f"sidecar of {main}", to=link("service", main))
 
 
-def row_of(cluster: Cluster, service: Json) -> Row:
+def row_of(cluster: Cluster, service: api.Service) -> Row:
     state, status = (service.get("UpdateStatus") or {}).get("State", ""), cluster.status_of(service)
     text, tone = _UPDATES.get(state, ("", ""))
     if service.get("Canary"):
@@ -89,11 +90,13 @@ def row_of(cluster: Cluster, service: Json) -> Row:
     return Row(service, status, cell(text, tone=tone))
 
 
-def show_count(row: Row) -> Json:
+def show_count(row: Row) -> View:
     """Return the cell with the number of running tasks, such as `2/3`; for an idle cron job, its last result."""
     if is_between_runs(row.service):
         return cron_state(row.service["Cron"])
-    counts = {f"{key}Tasks": row.status[key] for key in ("Running", "Desired", "Completed")}
+    counts = api.TaskCounts(
+        RunningTasks=row.status["Running"], DesiredTasks=row.status["Desired"], CompletedTasks=row.status["Completed"]
+    )
     _, text = mode_and_replicas({**row.service, "ServiceStatus": counts})
     if row.status["Phase"] == "complete":
         return cell(text if "JobStatus" in row.service else "complete", tone="good")
@@ -102,12 +105,12 @@ def show_count(row: Row) -> Json:
     return cell(text, tone="good" if any(counts.values()) else "idle")
 
 
-def image_of(service: Json) -> str:
+def image_of(service: api.Service) -> str:
     return short_image_name(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
 
 
-def pinned_image(service: Json) -> str:
+def pinned_image(service: api.Service) -> str:
     """Return the service's image if it has a tag and a digest, else an empty string."""
-    image = str(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
+    image = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
     name, _, digest = image.partition("@")
     return image if digest and ":" in name.rpartition("/")[2] else ""

@@ -2,11 +2,10 @@
 
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from pyswarm.common.rights import short_value
 from pyswarm.common.spec_changes import number_text
-from pyswarm.dashboard.cluster import Json
 
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})|\.")
 _SPELLINGS = {"nano cpus": "CPUs", "se linux": "SELinux", "app armor": "AppArmor", "dns config": "DNS", "oom": "OOM"}
@@ -22,14 +21,14 @@ def in_words(path: str) -> str:
     return _SPELLED.sub(lambda found: _SPELLINGS[found[0]], _WORD.sub(" ", path).lower())
 
 
-def value_lines(name: str, value: Json) -> list[str]:
+def value_lines(name: str, value: object) -> list[str]:
     """Return the value of the field `name` as one line, or as one line for each item of a list."""
     if isinstance(value, list):
         return [shlex.join(value)] if name in _COMMANDS else [_text(name, item) for item in value]
     return [_text(name, value)]
 
 
-def _text(name: str, value: Json) -> str:
+def _text(name: str, value: object) -> str:
     if value is None:
         return "none"
     if isinstance(value, bool):
@@ -47,7 +46,7 @@ def _text(name: str, value: Json) -> str:
     return str(value)
 
 
-def _phrases(fields: Json) -> Iterator[str]:
+def _phrases(fields: Mapping[str, object]) -> Iterator[str]:
     """Yield texts such as `target /data` and `read only`, also for the fields of inner objects."""
     for name, value in fields.items():
         if isinstance(value, dict) and name in _PAIRS:

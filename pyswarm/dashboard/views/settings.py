@@ -3,13 +3,13 @@
 import re
 from collections.abc import Mapping
 
+from pyswarm.common import api
 from pyswarm.common.spec_changes import FieldChange, changes
-from pyswarm.dashboard.cluster import Json
-from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, table
+from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, cell, table
 from pyswarm.dashboard.views.ports import ports_text
 from pyswarm.dashboard.views.setting_values import in_words, value_lines
 
-_EMPTY_SPEC: Json = {"TaskTemplate": {"ContainerSpec": {}}, "Mode": {}, "EndpointSpec": {"Mode": ""}}
+_EMPTY_SPEC: api.ServiceSpec = {"TaskTemplate": {"ContainerSpec": {}}, "Mode": {}, "EndpointSpec": {"Mode": ""}}
 """A spec without settings."""
 _CONTAINER = "TaskTemplate.ContainerSpec."
 _NETWORKS = "TaskTemplate.Networks."
@@ -49,7 +49,7 @@ _PRIVATE = (f"{_CONTAINER}Env.", "TaskTemplate.LogDriver.Options.")
 _HIDDEN = "(hidden)"
 
 
-def settings_table(context: Context, service: Json) -> Json:
+def settings_table(context: Context, service: api.Service) -> View:
     """Return a table of the service's settings. Those that the last update has changed come first.
 
     Earlier values that may be passwords are hidden. A read-only dashboard also hides the present values of environment
@@ -61,12 +61,12 @@ def settings_table(context: Context, service: Json) -> Json:
     present = [item for item in _changes(_EMPTY_SPEC, spec, names) if item.field not in changed]
     present.sort(key=lambda item: _name(item.field))
 
-    def show(change: FieldChange, value: Json, tone: Tone = "") -> Json:
+    def show(change: FieldChange, value: object, tone: Tone = "") -> Cell:
         lines = _lines(change.field, _hide(change.field, value) if context.is_read_only else value)
         cells = [cell(line, tone=tone) if tone else line for line in lines]
         return cells[0] if len(cells) == 1 else {"list": cells}
 
-    def before(change: FieldChange) -> Json:
+    def before(change: FieldChange) -> Cell:
         if change.field not in changed:
             return ""
         return show(change, _HIDDEN if change.is_private and change.before is not None else change.before, "busy")
@@ -79,7 +79,7 @@ def settings_table(context: Context, service: Json) -> Json:
     return table(context.page, columns, [*changed.values(), *present], lambda change: change.field, title="")
 
 
-def difference(before: Json, after: Json, network_names: Mapping[str, str]) -> str:
+def difference(before: api.ServiceSpec, after: api.ServiceSpec, network_names: Mapping[str, str]) -> str:
     """Return the changed settings as a text such as `Image: busybox → nginx; Env PASSWORD changed`."""
     return "; ".join(map(_change_text, _changes(before, after, network_names)))
 
@@ -91,7 +91,7 @@ def _change_text(change: FieldChange) -> str:
     return f"{_name(field)}: {' and '.join(_lines(field, old))} → {' and '.join(_lines(field, new))}"
 
 
-def _changes(before: Json, after: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
+def _changes(before: api.ServiceSpec, after: api.ServiceSpec, network_names: Mapping[str, str]) -> list[FieldChange]:
     """Return the settings that differ. All secrets are one setting, and so are configs and networks."""
     found = [item for item in changes(before, after, network_names) if not _is_left_out(item.field)]
     old, new = _readable(before, network_names), _readable(after, network_names)
@@ -102,11 +102,11 @@ def _is_left_out(path: str) -> bool:
     return path.startswith(_SHOWN_SEPARATELY) or (path.startswith(_NETWORKS) and path.endswith(".Joined"))
 
 
-def _readable(spec: Json, network_names: Mapping[str, str]) -> dict[str, Json]:
+def _readable(spec: api.ServiceSpec, network_names: Mapping[str, str]) -> dict[str, object]:
     """Return the settings that `changes` splits up, shortens or leaves out, by their names."""
     container = spec["TaskTemplate"]["ContainerSpec"]
     networks = spec["TaskTemplate"].get("Networks") or spec.get("Networks") or ()
-    found = {
+    found: dict[str, object] = {
         "Configs": [_file(item["ConfigName"], item) for item in container.get("Configs") or ()],
         "Secrets": [_file(item["SecretName"], item) for item in container.get("Secrets") or ()],
         "Networks": [network_names.get(item["Target"], item["Target"]) for item in networks],
@@ -120,7 +120,7 @@ def _readable(spec: Json, network_names: Mapping[str, str]) -> dict[str, Json]:
     return {name: value or None for name, value in found.items()}
 
 
-def _file(name: str, reference: Json) -> Json:
+def _file(name: str, reference: api.Reference) -> object:
     file = dict(reference.get("File") or {})
     target = file.pop("Name", name)
     return {"Source": name, "Target": target, **{k: v for k, v in file.items() if v != _FILE_DEFAULTS.get(k)}}
@@ -136,7 +136,7 @@ def _name(path: str) -> str:
     return words[0].upper() + words[1:]
 
 
-def _hide(path: str, value: Json) -> Json:
+def _hide(path: str, value: object) -> object:
     """Return the value of a setting without texts that may be passwords."""
     if value is not None and (path.startswith(_PRIVATE) or ".DriverOpts." in path):
         return _HIDDEN
@@ -149,5 +149,5 @@ def _hide(path: str, value: Json) -> Json:
     return value
 
 
-def _lines(path: str, value: Json) -> list[str]:
+def _lines(path: str, value: object) -> list[str]:
     return value_lines(path.rpartition(".")[2], value)

@@ -6,8 +6,9 @@ from urllib.parse import urlencode
 
 from core.settings.labels import STACK
 from pyswarm.client.formatting import natural_sort_key
-from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, View, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.releases import last_release, release_buttons, releases_of, releases_path, releases_table
 from pyswarm.dashboard.views.routes import routes_tables
@@ -27,7 +28,7 @@ class _Stack:
     desired: int
 
 
-def stacks_page(context: Context) -> Json:
+def stacks_page(context: Context) -> View:
     columns: list[Column[_Stack]] = [
         Column("Stack", lambda item: cell(item.name, to=link("stack", item.name)), lambda s: natural_sort_key(s.name)),
         Column("Services", lambda item: str(item.services), lambda item: item.services, is_number=True),
@@ -46,7 +47,7 @@ def stack_reads(cluster: Cluster, page: Page) -> list[str]:
     return [releases_path(name) for name in page.path[1:2]]
 
 
-def stack_page(context: Context) -> Json:
+def stack_page(context: Context) -> View:
     name = context.page.path[1]
     services = _stacks(context.cluster).get(name)
     if services is None:
@@ -67,7 +68,7 @@ def stack_page(context: Context) -> Json:
     }
 
 
-def _services(context: Context, services: list[Json]) -> list[Json]:
+def _services(context: Context, services: list[api.Service]) -> list[View]:
     return [
         *problem_parts(context),
         services_table(context, services, title=""),
@@ -76,26 +77,26 @@ def _services(context: Context, services: list[Json]) -> list[Json]:
     ]
 
 
-def _log(name: str, services: list[Json]) -> Json:
+def _log(name: str, services: list[api.Service]) -> View:
     """Return the part with one log of all services. It has their IDs, so that the log begins again if they change."""
     query = urlencode({"filters": json.dumps({"label": [f"{STACK}={name}"]})})
     return {**log_part(None, f"/pyswarm/services/logs?{query}"), "services": sorted(item["ID"] for item in services)}
 
 
-def _stacks(cluster: Cluster) -> dict[str, list[Json]]:
+def _stacks(cluster: Cluster) -> dict[str, list[api.Service]]:
     """Return the services of each stack by the stack's name."""
-    found: dict[str, list[Json]] = {}
+    found: dict[str, list[api.Service]] = {}
     for service in cluster.services.values():
         if stack := (service["Spec"].get("Labels") or {}).get(STACK):
             found.setdefault(stack, []).append(service)
     return found
 
 
-def _count(cluster: Cluster, name: str, services: list[Json]) -> _Stack:
+def _count(cluster: Cluster, name: str, services: list[api.Service]) -> _Stack:
     counts = [cluster.status_of(service) for service in services]
     return _Stack(name, len(services), sum(c["Running"] for c in counts), sum(c["Desired"] for c in counts))
 
 
-def _show_count(stack: _Stack) -> Json:
+def _show_count(stack: _Stack) -> View:
     tone: Tone = "good" if stack.running >= stack.desired else "busy" if stack.running else "bad"
     return cell(f"{stack.running}/{stack.desired}", tone=tone)

@@ -1,11 +1,25 @@
 """The page of a task: its state, why it waits or has failed, and the other tasks in its slot."""
 
+from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of, short_id, short_image_name
-from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.buttons import task_buttons
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
-from pyswarm.dashboard.views.parts import Column, Context, Page, age, cell, facts, link, missing, table, tabs
+from pyswarm.dashboard.views.parts import (
+    Column,
+    Context,
+    Page,
+    View,
+    age,
+    cell,
+    facts,
+    link,
+    missing,
+    table,
+    tabs,
+)
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import task_ports
 from pyswarm.dashboard.views.sidecars import group_facts
@@ -33,7 +47,7 @@ def task_reads(cluster: Cluster, page: Page) -> list[str]:
     return [history_of(task["ServiceID"]), *([_explanation_of(task)] if _waits(task) else [])]
 
 
-def task_page(context: Context) -> Json:
+def task_page(context: Context) -> View:
     cluster, task_id = context.cluster, context.page.path[1]
     task = cluster.tasks.get(task_id)
     if task is None:
@@ -54,7 +68,7 @@ def task_page(context: Context) -> Json:
     }
 
 
-def _facts(cluster: Cluster, task: Json) -> list[Json]:
+def _facts(cluster: Cluster, task: api.ShortTask) -> list[View]:
     status, node = task["Status"], node_name(cluster.nodes, task.get("NodeID", ""))
     container = status.get("ContainerStatus") or {}
     service = cluster.services.get(task["ServiceID"])
@@ -73,21 +87,21 @@ def _facts(cluster: Cluster, task: Json) -> list[Json]:
     )
 
 
-def _state(context: Context, task: Json) -> list[Json]:
-    parts: list[Json] = []
+def _state(context: Context, task: api.ShortTask) -> list[View]:
+    parts: list[View] = []
     if error := error_of(task):
         parts.append({"kind": "text", "text": error, "tone": "bad"})
-    explanation = context.cluster.responses.get(_explanation_of(task))
+    explanation = context.cluster.response(_explanation_of(task))
     if explanation and _waits(task):
         parts.append(placement_table(context, explanation))
     parts += plots(context.usage.tasks.get(task["ID"]), task["ID"])
-    if history := context.cluster.responses.get(history_of(task["ServiceID"])):
+    if history := context.cluster.response(history_of(task["ServiceID"])):
         events = [event for event in history["Events"] if task["ID"] in event.get("Tasks", ())]
         parts.append(events_table(context, events, "What happened"))
     return [*parts, *_others(context, task)]
 
 
-def _others(context: Context, task: Json) -> list[Json]:
+def _others(context: Context, task: api.ShortTask) -> list[View]:
     """Return a list with a table of the slot's other tasks, from new to old, or an empty list if there are none."""
     service, tasks = context.cluster.services.get(task["ServiceID"]), context.cluster.tasks_of[task["ServiceID"]]
     same = [other for other in tasks.values() if place_of(service, other) == place_of(service, task)]
@@ -95,19 +109,19 @@ def _others(context: Context, task: Json) -> list[Json]:
     if not others:
         return []
     nodes = context.cluster.nodes
-    columns: list[Column[Json]] = [
+    columns: list[Column[api.ShortTask]] = [
         Column("Task", lambda other: cell(short_id(other["ID"]), to=link("task", other["ID"]))),
         Column("State", lambda other: show_state(context.cluster, other)),
         Column("Since", lambda other: age(state_since(context.cluster, other)), is_minor=True),
         Column("Node", lambda other: node_name(nodes, other.get("NodeID", ""))),
         Column("Error", error_of),
     ]
-    return [table(context.page, columns, others, lambda other: str(other["ID"]), title="Other tasks in this place")]
+    return [table(context.page, columns, others, lambda other: other["ID"], title="Other tasks in this place")]
 
 
-def _waits(task: Json) -> bool:
+def _waits(task: api.ShortTask) -> bool:
     return is_wanted(task) and not task.get("NodeID")
 
 
-def _explanation_of(task: Json) -> str:
-    return f"/pyswarm/tasks/{task['ID']}/explain"
+def _explanation_of(task: api.ShortTask) -> ApiPath[api.Explanation]:
+    return ApiPath(f"/pyswarm/tasks/{task['ID']}/explain")

@@ -6,8 +6,9 @@ from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.volumes import readability_of
 from pyswarm.client.texts.workloads import zoned_time
-from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table
+from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.parts import Cell, Column, Context, View, age, cell, facts, missing, table
 from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.volume_table import (
@@ -32,7 +33,7 @@ _SHORT_ID = 8
 """The length of a snapshot's id in restic's output."""
 
 
-def volumes_page(context: Context) -> Json:
+def volumes_page(context: Context) -> View:
     volumes = context.cluster.volumes.values()
     parts = [
         *problem_parts(context),
@@ -43,7 +44,7 @@ def volumes_page(context: Context) -> Json:
     return {"title": "Volumes", "area": "volumes", "parts": parts or [nothing]}
 
 
-def volume_page(context: Context) -> Json:
+def volume_page(context: Context) -> View:
     cluster, name = context.cluster, context.page.path[1]
     volume = next((item for item in cluster.volumes.values() if name in (item["Name"], item["ID"])), None)
     if volume is None:
@@ -62,7 +63,7 @@ def volume_page(context: Context) -> Json:
     }
 
 
-def _facts(cluster: Cluster, volume: Json) -> list[Json]:
+def _facts(cluster: Cluster, volume: api.Volume) -> list[View]:
     backup, standby = volume.get("Backup"), volume.get("Standby")
     return facts(
         State=show_state(volume),
@@ -78,7 +79,7 @@ def _facts(cluster: Cluster, volume: Json) -> list[Json]:
     )
 
 
-def _schedule(runs: Json, place: str) -> str:
+def _schedule(runs: api.Backup | api.Standby, place: str) -> str:
     if not runs["Every"]:
         return "off"
     if "Schedule" in runs:
@@ -87,12 +88,12 @@ def _schedule(runs: Json, place: str) -> str:
     return f"every {every}" + (f" to {place}" if place else "")
 
 
-def _copies(context: Context, volume: Json) -> Json:
-    def show_kind(copy: Json) -> str:
+def _copies(context: Context, volume: api.Volume) -> View:
+    def show_kind(copy: api.VolumeCopy) -> str:
         kind, hours = _COPIES[copy["Kind"]], (seconds_of(copy.get("ExpiresAt", "")) - context.now) / 3600
         return f"{kind}; will be deleted in {max(1, round(hours))} h" if copy.get("ExpiresAt") else kind
 
-    columns: list[Column[Json]] = [
+    columns: list[Column[api.VolumeCopy]] = [
         Column("Node", lambda copy: show_node(context.cluster, copy)),
         Column("Copy", lambda copy: copy["ID"], is_minor=True),
         Column("Age", lambda copy: age(seconds_of(copy.get("At", "")))),
@@ -109,13 +110,13 @@ def _copies(context: Context, volume: Json) -> Json:
     )
 
 
-def _backups(context: Context, volume: Json) -> Json:
-    def show_trial(snapshot: Json) -> Json:
+def _backups(context: Context, volume: api.Volume) -> View:
+    def show_trial(snapshot: api.Snapshot) -> Cell:
         name, short = volume["Name"], snapshot["ID"][:_SHORT_ID]
         command = ("pyswarm", "volume", "restore", name, "--from", short, "--as", f"{name}-{short}")
         return cell("", command=shlex.join(command))
 
-    columns: list[Column[Json]] = [
+    columns: list[Column[api.Snapshot]] = [
         Column("Snapshot", lambda snapshot: snapshot["ID"][:_SHORT_ID]),
         Column("Age", lambda snapshot: age(seconds_of(snapshot.get("At", "")))),
         Column("Size", show_volume_size, is_number=True),
@@ -127,7 +128,7 @@ def _backups(context: Context, volume: Json) -> Json:
         context.page,
         columns,
         newest_first,
-        lambda snapshot: str(snapshot["ID"]),
+        lambda snapshot: snapshot["ID"],
         title="Backups",
         empty="This volume has no backup.",
     )

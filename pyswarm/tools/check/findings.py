@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from core.clock import SECOND
 from core.docker import engine_swarm
@@ -10,6 +10,7 @@ from core.executors import DOCKER_SNAP
 from core.model import tunnels
 from core.ports import DATA_PATH_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
+from pyswarm.common import api
 from worker.network import firewall_requirements
 from worker.network.rulesets import Ruleset
 
@@ -82,7 +83,7 @@ def judged(check: str, problems: Iterable[str], fine: str, status: Status = Stat
     yield from found or [Finding(check, Status.OK, fine)]
 
 
-def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
+def engine_findings(info: api.Info) -> Iterator[Finding]:
     """Judge `info`, the Docker Engine's response to GET /info. `info` is empty if the engine does not answer."""
     if not info:
         advice = "run `systemctl start docker`, or install it with `apt install docker.io`, or use --executor native"
@@ -111,7 +112,7 @@ def limit_findings(missing: Sequence[str], cgroup_version: str) -> Iterator[Find
     yield from judged("cgroups", [problem] if missing else [], f"version {cgroup_version}", Status.WARNING)
 
 
-def swarm_findings(info: Mapping[str, Any], ports: Sequence[Port]) -> Iterator[Finding]:
+def swarm_findings(info: api.Info, ports: Sequence[Port]) -> Iterator[Finding]:
     """Judge a Docker Swarm in the engine. `info` is the engine's response to GET /info, and `ports` are pyswarm's."""
     if not engine_swarm.is_active(info):
         return
@@ -125,7 +126,7 @@ def swarm_findings(info: Mapping[str, Any], ports: Sequence[Port]) -> Iterator[F
         yield Finding("ports", Status.OK, f"Docker Swarm uses {theirs}; pyswarm uses {', '.join(map(str, ports))}")
 
 
-def node_ports(swarm: Mapping[str, Any], defaults: tuple[int, int]) -> tuple[int, int]:
+def node_ports(swarm: api.SwarmInfo, defaults: tuple[int, int]) -> tuple[int, int]:
     """Return the manager's TCP port and the UDP port of the node whose daemon reports `swarm` in GET /info.
 
     A worker counts as having the port of the first manager.
@@ -137,7 +138,7 @@ def node_ports(swarm: Mapping[str, Any], defaults: tuple[int, int]) -> tuple[int
     )
 
 
-def node_findings(info: Mapping[str, Any], others: Iterable[Finding]) -> Iterator[Finding]:
+def node_findings(info: api.Info, others: Iterable[Finding]) -> Iterator[Finding]:
     """Judge `info`, the daemon's response to GET /info. Leave out the warnings that `others` contain."""
     known = {finding.details for finding in others}
     warnings = (text.removeprefix("WARNING: ") for text in info.get("Warnings") or ())

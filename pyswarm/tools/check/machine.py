@@ -5,11 +5,10 @@ import shutil
 import socket
 import statistics
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import Any
 
 import psutil
 
@@ -17,6 +16,7 @@ from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.linux.conntrack import check_table
 from core.linux.nftables import Nftables
 from core.model.tunnels import USERSPACE
+from pyswarm.common import api
 from pyswarm.daemon.config import USERSPACE_WIREGUARD
 from pyswarm.tools.check import apparmor
 from pyswarm.tools.check.findings import (
@@ -44,7 +44,7 @@ _SYNCS = 9
 _SYNCED_BYTES = 4096
 
 
-def quick_findings(engine: Mapping[str, Any] | None, state_dir: Path, ports: Collection[Port]) -> Iterator[Finding]:
+def quick_findings(engine: api.Info | None, state_dir: Path, ports: Collection[Port]) -> Iterator[Finding]:
     """Judge all facts that can be read within milliseconds.
 
     `engine` is the engine's response to GET /info, empty if the engine does not answer, and None for the native

@@ -1,7 +1,7 @@
 """The dashboard for Grafana."""
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 _COLUMNS = 24
 """The width of a dashboard in Grafana's units."""
@@ -177,7 +177,7 @@ PANELS: Sequence[Panel] = (
 )
 
 
-def dashboard() -> dict[str, Any]:
+def dashboard() -> dict[str, object]:
     """Return the dashboard as JSON for Grafana's import."""
     return {
         "title": "pyswarm",
@@ -198,7 +198,7 @@ def dashboard() -> dict[str, Any]:
     }
 
 
-def _choice(name: str, label: str, query: str) -> dict[str, Any]:
+def _choice(name: str, label: str, query: str) -> dict[str, object]:
     """Return a variable whose values the user chooses from the result of `query`."""
     return {
         "name": name,
@@ -215,9 +215,9 @@ def _choice(name: str, label: str, query: str) -> dict[str, Any]:
     }
 
 
-def _placed(panels: Sequence[Panel]) -> list[dict[str, Any]]:
+def _placed(panels: Sequence[Panel]) -> list[dict[str, object]]:
     """Return the panels in rows, from left to right."""
-    placed: list[dict[str, Any]] = []
+    placed: list[dict[str, object]] = []
     x = y = 0
     for number, panel in enumerate(panels, 1):
         placed.append(_panel(number, panel) | {"gridPos": {"x": x, "y": y, "w": panel.width, "h": panel.height}})
@@ -227,7 +227,7 @@ def _placed(panels: Sequence[Panel]) -> list[dict[str, Any]]:
     return placed
 
 
-def _panel(number: int, panel: Panel) -> dict[str, Any]:
+def _panel(number: int, panel: Panel) -> dict[str, object]:
     limits = {"min": 0} | ({"max": panel.maximum} if panel.maximum is not None else {})
     return {
         "id": number,

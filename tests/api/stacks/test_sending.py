@@ -16,7 +16,7 @@ from manager.state.store import Transaction
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.names import IMAGE
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import DesiredStack, desired_stack
 from pyswarm.client.deployment.direct.sending import send_services
@@ -150,7 +150,7 @@ async def test_job_runs_once_if_the_response_to_its_update_is_an_error(
     class LosesResponses(Client):
         """Each change is made, but the response is an error."""
 
-        def post(self, *arguments: Any, **named: Any) -> Json:
+        def post(self, *arguments: Any, **named: Any) -> Any:
             super().post(*arguments, **named)
             raise ApiError(503, "the leader has changed")
 
@@ -199,12 +199,12 @@ async def test_service_is_sent_after_the_managers_have_released_its_port(
     class HasSlowManagers(Client):
         """The first read after the update shows that the port is not released yet."""
 
-        def get(self, path: str, *arguments: Any, **named: Any) -> Json:
+        def get(self, path: str, *arguments: Any, **named: Any) -> Any:
             calls.append("read")
             found = super().get(path, *arguments, **named)
             return {**found, "Endpoint": old["Endpoint"]} if calls.count("read") == 2 else found
 
-        def post(self, path: str, *arguments: Any, **named: Any) -> Json:
+        def post(self, path: str, *arguments: Any, **named: Any) -> Any:
             calls.append(path.rpartition("/")[2])
             return super().post(path, *arguments, **named)
 

@@ -9,8 +9,8 @@ from core.settings import ready
 from core.settings.volumes import SHARING
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.connection import Json
 from pyswarm.client.deployment.safe_defaults import obstacle, with_safe_defaults
+from pyswarm.common import api
 from pyswarm.common.spec_changes import changes
 
 SHOP = """
@@ -29,18 +29,18 @@ volumes: {media: {}, data: {}}
 """
 
 
-def specs_of(text: str, folder: Path, is_safe: bool = True) -> dict[str, Json]:
+def specs_of(text: str, folder: Path, is_safe: bool = True) -> dict[str, api.ServiceSpec]:
     (folder / "compose.yaml").write_text(text)
     stack = load([str(folder / "compose.yaml")], {}, name="s")
     services = [service_body(stack, "s", key) for key in stack.services]
     return {item["Name"]: item for item in (with_safe_defaults(services, stack) if is_safe else services)}
 
 
-def orders(spec: Json) -> list[str | None]:
+def orders(spec: api.ServiceSpec) -> list[str | None]:
     return [spec.get(key, {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
 
 
-def sharing(spec: Json) -> str | None:
+def sharing(spec: api.ServiceSpec) -> str | None:
     return spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"]["Labels"].get(SHARING)
 
 

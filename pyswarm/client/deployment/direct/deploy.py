@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from core.errors import PyswarmError
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.history import Specs, read_record, recorded_deployment, write_record
 from pyswarm.client.deployment.direct.rollback import plan_restoration, restore, wait_until_restored
@@ -18,18 +18,19 @@ from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.deployment.supporting_objects import create_objects
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if
-from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name, specs_of
+from pyswarm.client.lookups import Supporting, name_of, network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.stopping import is_job
 from pyswarm.client.texts.releases import how_to_undo, not_deployed, what_stays
 from pyswarm.client.workloads import awaited_to_complete, is_cron_job, main_of, with_kept_count
+from pyswarm.common import api
 from pyswarm.common.spec_changes import changes, other_versions
 
 
 def deploy_directly(
     client: Client,
     desired: DesiredStack,
-    before: Mapping[str, Json],
+    before: Mapping[str, api.Service],
     headers: Mapping[str, Headers],
     hints: str,
     options: DeployOptions,
@@ -79,7 +80,7 @@ def deploy_directly(
         raise OperationFailed(not_deployed(stack, bool(before)) + hints) from None
 
 
-def _has_specs(client: Client, stack: str, services: Mapping[str, Json]) -> bool:
+def _has_specs(client: Client, stack: str, services: Mapping[str, api.Service]) -> bool:
     """Return whether the stack is known to have exactly these services, and at least one."""
     with suppress(PyswarmError):
         return bool(services) and specs_of(services_by_name(client, stack)) == specs_of(services)
@@ -98,8 +99,8 @@ def _undo(
     client: Client,
     stack: str,
     earlier: Specs,
-    before: Mapping[str, Json],
-    known: Mapping[str, Collection[str]],
+    before: Mapping[str, api.Service],
+    known: Mapping[Supporting, Collection[str]],
     options: DeployOptions,
     reporter: Reporter,
 ) -> None:
@@ -111,11 +112,11 @@ def _undo(
         fail_if(remove_objects(client, collection, new, reporter))
 
 
-def _names(client: Client, collection: str, stack: str) -> set[str]:
+def _names(client: Client, collection: Supporting, stack: str) -> set[str]:
     return {name_of(item) for item in objects_of(client, collection, stack)}
 
 
-def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool) -> Specs:
+def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], prune: bool) -> Specs:
     """Return the present spec of each service that the deployment changes or removes, and None for each new service."""
     networks = network_names(client) if existing else {}
     specs = {}
@@ -128,7 +129,7 @@ def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str,
     return specs | {service["Spec"]["Name"]: service["Spec"] for service in removed}
 
 
-def _affected_without_change(existing: Mapping[str, Json], headers: Mapping[str, Headers]) -> set[str]:
+def _affected_without_change(existing: Mapping[str, api.Service], headers: Mapping[str, Headers]) -> set[str]:
     """Return the names of the services for which an update with the same spec has an effect.
 
     Such an update runs a job without a schedule again, resumes a paused update, or stores a registry's credentials.
@@ -142,7 +143,7 @@ def _affected_without_change(existing: Mapping[str, Json], headers: Mapping[str,
     }
 
 
-def _obsolete_services(desired: DesiredStack, existing: Mapping[str, Json]) -> list[Json]:
+def _obsolete_services(desired: DesiredStack, existing: Mapping[str, api.Service]) -> list[api.Service]:
     """Return the stack's services that are no longer in the files."""
     names = {service["Name"] for service in desired.services}
     return [service for name, service in existing.items() if name not in names]

@@ -14,13 +14,14 @@ from dataclasses import dataclass, field
 from core.errors import PyswarmError
 from core.settings.labels import STACK_RECORD
 from pyswarm.client.compose.names import labelled
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.retry import with_retries
+from pyswarm.common import api
 
 _MAX_NAME = 64
 
-Specs = Mapping[str, Json]
+Specs = Mapping[str, api.ServiceSpec | None]
 """Specs of services by the services' names. The spec is None if the service did not exist."""
 
 
@@ -36,7 +37,7 @@ class Record:
 
 @contextmanager
 def recorded_deployment(
-    client: Client, stack: str, existing: Mapping[str, Json], former: Record | None, specs: Specs
+    client: Client, stack: str, existing: Mapping[str, api.Service], former: Record | None, specs: Specs
 ) -> Iterator[None]:
     """Store `specs`, run the block, and mark the record as finished if the block raises no error.
 
@@ -60,12 +61,12 @@ def recorded_deployment(
     with_retries(lambda: write_record(client, stack, finished), "The deployment is not recorded as finished.")
 
 
-def _specs_and_updates(services: Mapping[str, Json]) -> dict[str, tuple[Json, str | None]]:
+def _specs_and_updates(services: Mapping[str, api.Service]) -> dict[str, tuple[api.ServiceSpec, str | None]]:
     """Return each service's spec and the start of its last update, which shows an update that was rolled back."""
     return {name: (item["Spec"], (item.get("UpdateStatus") or {}).get("StartedAt")) for name, item in services.items()}
 
 
-def leaves_services(existing: Mapping[str, Json], specs: Specs) -> bool:
+def leaves_services(existing: Mapping[str, api.Service], specs: Specs) -> bool:
     """Return whether the stack still has services after a rollback to `specs`.
 
     If none of the stack's services existed before the change, the rollback removes all services.
@@ -93,7 +94,7 @@ def write_record(client: Client, stack: str, record: Record | None) -> None:
         client.post("/configs/create", {"Name": name, "Labels": labelled(stack, {}), "Data": data})
 
 
-def _config(client: Client, stack: str) -> Json:
+def _config(client: Client, stack: str) -> api.Secret | None:
     """Return the config that holds the record, or None."""
     return next((item for item in objects_of(client, "configs", stack) if item["Spec"]["Name"] == _name(stack)), None)
 

@@ -1,9 +1,10 @@
 """Restores the earlier specs of a stack's services."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import NamedTuple
 
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, files_path, path_to
 from pyswarm.client.deployment.direct.history import Record, Specs, leaves_services, read_record, write_record
 from pyswarm.client.deployment.direct.sending import (
     description,
@@ -21,17 +22,19 @@ from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
 from pyswarm.client.lookups import network_names, services_by_name, services_of, specs_of
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.workloads import group_of, with_kept_count
+from pyswarm.common import api
+from pyswarm.common.references import ID_KEY, NAME_KEY, file_references
 from pyswarm.common.spec_changes import changes, other_versions
 
 
 class Restoration(NamedTuple):
     """The changes that return a stack's services to earlier specs."""
 
-    existing: Mapping[str, Json]
+    existing: Mapping[str, api.Service]
     """The stack's services by name."""
-    removed: list[Json]
+    removed: list[api.Service]
     """The services to remove."""
-    specs: list[Json]
+    specs: list[api.ServiceSpec]
     """The specs of the services to create or update."""
     headers: Mapping[str, Headers]
     """The headers with the registry credentials for each of `specs`, by the service's name."""
@@ -104,7 +107,7 @@ def restore(client: Client, restoration: Restoration, reporter: Reporter, show_v
     removed = {service["Spec"]["Name"] for service in restoration.removed}
     specs = {name: spec for name, spec in specs_of(restoration.existing).items() if name not in removed}
 
-    def describe(service: Json, known: Json | None) -> str:
+    def describe(service: api.ServiceSpec, known: api.Service | None) -> str:
         if not known:
             return description(service, None)
         return "\n".join(restored_lines(known["Spec"], service, specs, networks, show_values))
@@ -115,7 +118,12 @@ def restore(client: Client, restoration: Restoration, reporter: Reporter, show_v
 
 
 def wait_until_restored(
-    client: Client, stack: str, specs: Specs, before: Mapping[str, Json], reporter: Reporter, timeout: int | None = None
+    client: Client,
+    stack: str,
+    specs: Specs,
+    before: Mapping[str, api.Service],
+    reporter: Reporter,
+    timeout: int | None = None,
 ) -> None:
     """Wait for all services in `specs` and their groups, even if they already have their earlier specs.
 
@@ -127,7 +135,7 @@ def wait_until_restored(
     wait_for_services(client, stack, services, reporter, timeout)
 
 
-def _needs_update(service: Json | None, spec: Json) -> bool:
+def _needs_update(service: api.Service | None, spec: api.ServiceSpec) -> bool:
     """Return whether the service is missing, has another spec, or has a paused update.
 
     A paused update continues when the spec is sent again.
@@ -138,7 +146,11 @@ def _needs_update(service: Json | None, spec: Json) -> bool:
 
 
 def restored_lines(
-    current: Json, spec: Json, specs: Specs, networks: Mapping[str, str], show_values: bool
+    current: api.ServiceSpec,
+    spec: api.ServiceSpec,
+    specs: Mapping[str, api.ServiceSpec],
+    networks: Mapping[str, str],
+    show_values: bool,
 ) -> Iterator[str]:
     """Yield the lines that describe how the service changes. `specs` has the services that stay in the stack."""
     name, spec = spec["Name"], with_kept_count(spec, current)
@@ -148,15 +160,13 @@ def restored_lines(
     ]
 
 
-def _missing(client: Client, specs: Iterable[Json], networks: Mapping[str, str]) -> Iterator[str]:
+def _missing(client: Client, specs: Iterable[api.ServiceSpec], networks: Mapping[str, str]) -> Iterator[str]:
     """Yield a description of each missing network, secret or config to which the specs refer."""
     for spec in specs:
         template = spec["TaskTemplate"]
         for network in template.get("Networks") or spec.get("Networks") or ():
             if network["Target"] not in networks:
                 yield f"a network of {spec['Name']}"
-        for noun in ("secret", "config"):
-            kind = noun.capitalize()
-            for item in template["ContainerSpec"].get(f"{kind}s") or ():
-                if unless_not_found(client.get, path_to(f"/{noun}s", item[f"{kind}ID"])) is None:
-                    yield f"the earlier data of {noun} {item[f'{kind}Name']}"
+        for noun, item in file_references(spec):
+            if unless_not_found(partial(client.get, path_to(files_path(noun), item[ID_KEY[noun]]))) is None:
+                yield f"the earlier data of {noun} {item[NAME_KEY[noun]]}"

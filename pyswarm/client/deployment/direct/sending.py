@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from core.levels import WITH_STACK_HEADER
 from core.settings.canary import valid_canary
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.groups import groups_to_send
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import has_routes
@@ -13,30 +13,31 @@ from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.workloads import with_kept_count
+from pyswarm.common import api
 
 _AT_ONCE = 25
 """The maximum number of services that are sent at the same time."""
 
 
-def is_same_spec(spec: Json, current: Json) -> bool:
+def is_same_spec(spec: api.ServiceSpec, current: api.ServiceSpec) -> bool:
     """Return whether two specs are equal, but for a count that managers own and the counter of `--force`."""
     specs = (with_kept_count(spec, current), current)
     one, other = ({**item, "TaskTemplate": {**item["TaskTemplate"], "ForceUpdate": 0}} for item in specs)
-    return bool(one == other)
+    return one == other
 
 
-def description(service: Json, known: Json | None) -> str:
+def description(service: api.ServiceSpec, known: api.Service | None) -> str:
     """Return the line to report before `service` is sent. `known` is the existing service."""
     return f"Updating service {service['Name']} (id: {known['ID']})" if known else f"Creating service {service['Name']}"
 
 
 def send_services(
     client: Client,
-    services: Sequence[Json],
-    existing: Mapping[str, Json],
+    services: Sequence[api.ServiceSpec],
+    existing: Mapping[str, api.Service],
     headers: Mapping[str, Headers],
     reporter: Reporter,
-    describe: Callable[[Json, Json | None], str] = description,
+    describe: Callable[[api.ServiceSpec, api.Service | None], str] = description,
     is_rollback: bool = False,
     unchanged: Collection[str] = (),
 ) -> None:
@@ -50,7 +51,7 @@ def send_services(
     Services are sent in groups. After an error, no further group is sent. The caller has called `check_routes`.
     """
 
-    def send(service: Json) -> None:
+    def send(service: api.ServiceSpec) -> None:
         name = service["Name"]
         if name in unchanged:
             return
@@ -67,14 +68,19 @@ def send_services(
             list(threads.map(send, group))
 
 
-def _create(client: Client, service: Json, headers: Headers, reporter: Reporter) -> None:
-    response = client.post("/services/create", service, headers=headers)
+def _create(client: Client, service: api.ServiceSpec, headers: Headers, reporter: Reporter) -> None:
+    response = client.post(ApiPath[api.Created]("/services/create"), service, headers=headers)
     for warning in response.get("Warnings") or ():
         reporter.warn_once(warning)
 
 
 def _update(
-    client: Client, known: Json, service: Json, headers: Headers, is_rollback: bool, reporter: Reporter
+    client: Client,
+    known: api.Service,
+    service: api.ServiceSpec,
+    headers: Headers,
+    is_rollback: bool,
+    reporter: Reporter,
 ) -> None:
     """Update the service `known`. If it has changed since it was read, read it again and repeat the update."""
     try:
@@ -90,7 +96,12 @@ def _update(
 
 
 def _send_update(
-    client: Client, current: Json, service: Json, headers: Headers, is_rollback: bool, reporter: Reporter
+    client: Client,
+    current: api.Service,
+    service: api.ServiceSpec,
+    headers: Headers,
+    is_rollback: bool,
+    reporter: Reporter,
 ) -> None:
     service["TaskTemplate"]["ForceUpdate"] = current["Spec"]["TaskTemplate"].get("ForceUpdate", 0)
     service, previous = with_kept_count(service, current["Spec"]), current.get("PreviousSpec")

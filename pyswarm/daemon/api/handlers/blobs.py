@@ -11,6 +11,7 @@ from core.errors import InvalidArgument, ResourceExhausted, Unavailable
 from core.model import Image
 from core.units import format_size
 from manager.images.catalog import source_of
+from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.http.response import done
@@ -35,7 +36,7 @@ async def missing(request: web.Request) -> web.Response:
     for digest in digests:
         if digest not in sizes and (image := source_of(view, digest)) is not None:
             sizes[digest] = next(blob.size for blob in image.spec.blobs if blob.digest == digest)
-    return json_response({"Missing": [digest for digest in digests if digest not in sizes], "Sizes": sizes})
+    return json_response(api.MissingBlobs(Missing=[digest for digest in digests if digest not in sizes], Sizes=sizes))
 
 
 async def upload(request: web.Request) -> web.Response:

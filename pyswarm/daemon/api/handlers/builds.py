@@ -9,6 +9,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, PyswarmError
 from core.model import Image
+from pyswarm.common import api
 from pyswarm.common.builds.recipe import MAIN, Recipe
 from pyswarm.common.http import JSON, as_json, json_response, read_body
 from pyswarm.daemon.api.handlers.blobs import read_digests, receive_blob
@@ -16,14 +17,13 @@ from pyswarm.daemon.api.node_builds import MAX_PIECE, Folder, Job, NodeBuilds
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json
 
 
 async def missing(request: web.Request) -> web.Response:
     """Return in `Missing` those of `Digests` that this node lacks."""
     pieces, digests = (await _builds(request)).pieces, read_digests(await read_body(request))
     found = await asyncio.to_thread(lambda: [digest for digest in digests if not pieces.touch(digest)])
-    return json_response({"Missing": found})
+    return json_response(api.MissingBlobs(Missing=found))
 
 
 async def upload(request: web.Request) -> web.Response:
@@ -48,10 +48,10 @@ async def build(request: web.Request) -> web.StreamResponse:
     blobs, loop = request.app[NODE].images().store, asyncio.get_running_loop()
     response = web.StreamResponse(headers=JSON)
     await response.prepare(request)
-    messages: asyncio.Queue[Json] = asyncio.Queue()
+    messages: asyncio.Queue[api.BuildMessage] = asyncio.Queue()
 
     def output(line: str) -> None:
-        loop.call_soon_threadsafe(messages.put_nowait, {"Output": line})
+        loop.call_soon_threadsafe(messages.put_nowait, api.BuildMessage(Output=line))
 
     async def run() -> None:
         try:

@@ -12,7 +12,6 @@ from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import JSON_CACHE, control, filters, flag
 from pyswarm.daemon.http.response import list_response, merge
 from pyswarm.daemon.wire.discovery import NETWORK, NODE, SERVICE, TASK, only
-from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.networks import show_network
 from pyswarm.daemon.wire.node import show_node
 from pyswarm.daemon.wire.service import show_counts, show_service
@@ -85,11 +84,9 @@ async def _task_converter(request: web.Request) -> Callable[[Task], bytes]:
     return show
 
 
-def _network(network: Network) -> Json:
-    shown: Json = only(NETWORK, show_network(network))
-    return shown
+def _network(network: Network) -> object:
+    return only(NETWORK, show_network(network))
 
 
-def _node(node: Node) -> Json:
-    shown: Json = only(NODE, show_node(node, Roots({}, {})))
-    return shown
+def _node(node: Node) -> object:
+    return only(NODE, show_node(node, Roots({}, {})))

@@ -15,6 +15,7 @@ from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.logs import logger
 from manager.control.api import ControlApi
 from manager.streams.watch import NEVER, Selector
+from pyswarm.common import api
 from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.api.event_filter import LOCAL, SWARM, EventFilter
 from pyswarm.daemon.http.errors import rpc
@@ -22,7 +23,6 @@ from pyswarm.daemon.http.request import ENGINE, control, filters, moment
 from pyswarm.daemon.node_api import NotManager
 from pyswarm.daemon.proxy.swarm_objects import is_swarm_event
 from pyswarm.daemon.wire.events import show_events
-from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.kinds import SHOWN
 from worker.engine_calls.local_engine import EngineGone, LocalEngine
 
@@ -80,7 +80,7 @@ class _Swarm:
     version: int | None = None
     """The events up to this version of the cluster's state were sent."""
 
-    async def past(self, since: int, until: int, now: int) -> list[Json]:
+    async def past(self, since: int, until: int, now: int) -> list[api.Event]:
         """Return the stored events from `since` to `until`.
 
         Events after `now` are included: the leader's clock sets their times, and may be ahead of this node's clock.
@@ -94,7 +94,7 @@ class _Swarm:
             if self.wanted.passes(event)
         ]
 
-    async def live(self) -> AsyncIterator[Json]:
+    async def live(self) -> AsyncIterator[api.Event]:
         """Yield new events. Events are lost if a snapshot has replaced their log entries."""
         while True:
             try:
@@ -123,17 +123,17 @@ class _Local:
     now: int = 0
     """The time (ns) at which past events end and new events begin."""
 
-    async def past(self, since: int, until: int, now: int) -> list[Json]:
+    async def past(self, since: int, until: int, now: int) -> list[api.Event]:
         self.now = now
         if since >= now:
             return []
         return [event async for event in self._read(since=since, until=min(until, now))]
 
-    async def live(self) -> AsyncIterator[Json]:
+    async def live(self) -> AsyncIterator[api.Event]:
         async for event in self._read(since=self.now):
             yield event
 
-    async def _read(self, **bounds: int) -> AsyncIterator[Json]:
+    async def _read(self, **bounds: int) -> AsyncIterator[api.Event]:
         query = {name: f"{at // SECOND}.{at % SECOND:09}" for name, at in bounds.items()}
         if self.filters:
             query["filters"] = self.filters

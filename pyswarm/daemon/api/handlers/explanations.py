@@ -11,6 +11,7 @@ from manager.control import ControlApi
 from manager.control.filters import finding_filter
 from manager.diagnosis import Code, Finding, RouteCheck, ServiceStatus
 from manager.diagnosis.cluster import completed, merged, of_managers
+from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.autoscale_status import autoscaling_of
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
@@ -19,7 +20,6 @@ from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
 from pyswarm.daemon.http.response import list_response
 from pyswarm.daemon.wire.explanation import show_explanation, show_finding, show_findings, show_status
-from pyswarm.daemon.wire.json_types import Json
 
 _SERVICES_PER_STEP = 100
 _OF_NODES = (Code.HOST, Code.DAEMON)
@@ -88,14 +88,14 @@ async def explain_service(request: web.Request) -> web.Response:
     """
     explanation = await rpc(control(request).explain_service(request.match_info["ref"]))
     findings = await _of_service(request, explanation.service_id)
-    return json_response(show_explanation(explanation) | await _shown(request, findings))
+    return json_response(api.Explanation(**show_explanation(explanation), **await _shown(request, findings)))
 
 
 async def explain_task(request: web.Request) -> web.Response:
     """Explain why a task does not run. The response has the same fields as for a service."""
     explanation = await rpc(control(request).explain_task(request.match_info["ref"]))
     findings = await rpc(control(request).task_findings(explanation.task_id))
-    return json_response(show_explanation(explanation) | await _shown(request, findings))
+    return json_response(api.Explanation(**show_explanation(explanation), **await _shown(request, findings)))
 
 
 async def _of_service(request: web.Request, ref: str) -> list[Finding]:
@@ -105,5 +105,5 @@ async def _of_service(request: web.Request, ref: str) -> list[Finding]:
     return await rpc(cluster.service_findings(service.id, routing, autoscaling))
 
 
-async def _shown(request: web.Request, findings: list[Finding]) -> Json:
+async def _shown(request: web.Request, findings: list[Finding]) -> api.Findings:
     return show_findings(await with_diagnostics(findings, control(request), request.app[NODE].streams()))

@@ -9,12 +9,14 @@ from core.errors import NotFound
 from core.model import Certificate, HostPath, Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
 from manager.streams.watch import Selector
+from pyswarm.common import api
 from pyswarm.common.http import json_response
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.history.entries import Entry
 from pyswarm.daemon.api.history.timeline import Stored, history
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, moment
-from pyswarm.daemon.wire.json_types import Json, omit_zero, show_time
+from pyswarm.daemon.wire.json_types import show_time
 from pyswarm.daemon.wire.network_references import NODE_NETWORKS, network_id
 
 DEFAULT_AGE = 3600 * SECOND
@@ -33,7 +35,7 @@ async def service_history(request: web.Request) -> web.Response:
     return json_response(await _history(cluster, request.match_info["ref"], since, now))
 
 
-async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:
+async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> api.History:
     service_id, service = await _find(cluster, ref, since)
     selectors = [
         Selector(kinds=frozenset({Service}), id=service_id),
@@ -68,7 +70,7 @@ async def _find(cluster: ControlApi, ref: str, since: int) -> tuple[str, Service
     return service.id, service
 
 
-def _show(entry: Entry) -> Json:
+def _show(entry: Entry) -> api.HistoryEntry:
     return {
         "Time": show_time(entry.at),
         "LastTime": show_time(entry.last_at),

@@ -8,6 +8,7 @@ from core.model import Image
 from manager.control.filters import filter_objects
 from manager.images.catalog import find_image, stored_size
 from manager.images.usage import unused_images, users_by_image
+from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.image_push import push
 from pyswarm.daemon.http.request import NODE, control, filters
@@ -76,10 +77,10 @@ async def prune(request: web.Request) -> web.Response:
     gone = {image.id for image in pruned}
     kept = [image for image in view.all(Image) if image.id not in gone]
     return json_response(
-        {
-            "ImagesDeleted": [reference_of(image.spec) for image in pruned],
-            "SpaceReclaimed": stored_size([*pruned, *kept]) - stored_size(kept),
-        }
+        api.PrunedImages(
+            ImagesDeleted=[reference_of(image.spec) for image in pruned],
+            SpaceReclaimed=stored_size([*pruned, *kept]) - stored_size(kept),
+        )
     )
 
 

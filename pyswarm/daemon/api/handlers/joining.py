@@ -2,6 +2,7 @@
 
 from aiohttp import web
 
+from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import NODE, flag
 from pyswarm.daemon.http.response import done
@@ -15,4 +16,4 @@ async def join(request: web.Request) -> web.Response:
 
 async def leave(request: web.Request) -> web.Response:
     warnings = await request.app[NODE].leave(flag(request, "force"))
-    return json_response({"Warnings": warnings}) if warnings else done()
+    return json_response(api.Warnings(Warnings=warnings)) if warnings else done()

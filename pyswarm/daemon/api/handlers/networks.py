@@ -12,6 +12,7 @@ from manager.control.networks import check_new_network, uses
 from manager.control.validation import validate_network_spec
 from manager.networks.attachments import not_attachable
 from manager.queries.lookup import find_network_in
+from pyswarm.common import api
 from pyswarm.common.http import json_response, parse_json, read_body
 from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag, new_request_id
@@ -29,7 +30,6 @@ from pyswarm.daemon.proxy.prune_filter import PruneFilter
 from pyswarm.daemon.proxy.pruning import prune_networks
 from pyswarm.daemon.proxy.swarm_objects import refuse_swarm_network
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.network_references import NODE_NETWORKS
 from pyswarm.daemon.wire.networks import read_network_spec, show_endpoints, show_local_endpoints, show_network
 
@@ -41,7 +41,7 @@ async def list_networks(request: web.Request) -> web.Response:
     not use.
     """
     wanted = filters(request)
-    shown: list[Json] = []
+    shown: list[api.Network] = []
     if "local" in (wanted.get("scope") or ["local"]):
         shown = await list_engine_networks(request, wanted)
     try:
@@ -60,7 +60,7 @@ async def inspect(request: web.Request) -> web.StreamResponse:
         return json_response(await _find_for_services(request, ref)) if scope == "swarm" else await _proxy(request)
     shown = show_network(network)
     if flag(request, "verbose"):
-        shown |= await _show_users(request, network)
+        shown = {**shown, **await _show_users(request, network)}
     if not scope:
         shown["Containers"] = await local_containers(request, network.id)
     return json_response(shown)
@@ -82,7 +82,7 @@ async def create(request: web.Request) -> web.StreamResponse:
     if await _is_local(request, name):
         raise _name_in_use(name)
     network = await rpc(cluster.create_network(spec, new_request_id()))
-    return json_response({"Id": network.id, "Warning": ""}, status=201)
+    return json_response(api.CreatedNetwork(Id=network.id, Warning=""), status=201)
 
 
 async def check(request: web.Request) -> web.Response:
@@ -145,7 +145,7 @@ async def prune(request: web.Request) -> web.StreamResponse:
                 with suppress(NotFound, FailedPrecondition):  # The network was removed, or is now in use.
                     await cluster.remove_network(network.id)
                     deleted.append(network.spec.name)
-    return json_response({"NetworksDeleted": deleted or None})
+    return json_response(api.PrunedNetworks(NetworksDeleted=deleted or None))
 
 
 async def _proxy(request: web.Request) -> web.StreamResponse:
@@ -202,13 +202,14 @@ async def _find_from_worker(request: web.Request, ref: str) -> Network | None:
     return None
 
 
-async def _show_users(request: web.Request, network: Network) -> Json:
+async def _show_users(request: web.Request, network: Network) -> api.NetworkUsers:
     try:
         cluster = control(request)
         services = [service for service, _ in await cluster.list_services({}) if uses(service.spec, network)]
     except Unavailable:
         return next(
-            (show_local_endpoints(known) for known in request.app[NODE].networks() if known.id == network.id), {}
+            (show_local_endpoints(known) for known in request.app[NODE].networks() if known.id == network.id),
+            api.NetworkUsers(),
         )
     wanted = {"service": [service.id for service in services], "desired-state": ["running"]}
     tasks = await rpc(cluster.list_tasks(wanted)) if services else ()
@@ -216,7 +217,7 @@ async def _show_users(request: web.Request, network: Network) -> Json:
     return show_endpoints(network, services, tasks, containers, await rpc(cluster.list_nodes({})))
 
 
-async def _find_for_services(request: web.Request, ref: str) -> Json:
+async def _find_for_services(request: web.Request, ref: str) -> api.Network:
     """Return the network `bridge` or `host`, which exist on every node. Raise ApiError for any other `ref`."""
     usable = [network for network in PREDEFINED if network["Name"] in NODE_NETWORKS]
     same = [network for network in usable if ref in (network["Name"], network["Id"])]

@@ -8,6 +8,7 @@ from typing import Any
 from aiohttp import web
 
 from manager.state.store import Kind
+from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, new_request_id
@@ -35,7 +36,7 @@ class _Handlers:
         """Create an object from the spec in the body, and return its `ID`."""
         cluster = control(request)
         item = self._kind(spec=self._codec.read_spec(await read_body(request)))
-        return json_response({"ID": await cluster.create_object(item, new_request_id())}, status=201)
+        return json_response(api.Created(ID=await cluster.create_object(item, new_request_id())), status=201)
 
     async def remove(self, request: web.Request) -> web.Response:
         """Remove the object with this name or id."""

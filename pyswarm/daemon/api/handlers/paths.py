@@ -7,11 +7,13 @@ from manager.queries.nodes import hostname_of
 from manager.queries.paths import admits, users_of
 from manager.state.store import View
 from manager.storage.paths.advice import problem_of
+from pyswarm.common import api
 from pyswarm.common.http import read_body
+from pyswarm.common.json_objects import omit_none
 from pyswarm.daemon.http.request import control, flag, new_request_id
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, show_meta, sorted_by_key
+from pyswarm.daemon.wire.json_types import show_meta, sorted_by_key
 
 
 async def list_paths(request: web.Request) -> web.StreamResponse:
@@ -41,17 +43,18 @@ async def forget(request: web.Request) -> web.Response:
     return done(204)
 
 
-def _show(view: View, path: HostPath, with_nodes: bool) -> Json:
+def _show(view: View, path: HostPath, with_nodes: bool) -> api.HostPath:
     uses = users_of(view, path.spec.name)
-    shown = {
+    nodes, problem = None, None
+    if with_nodes:
+        nodes = sorted(hostname_of(node) for node in view.nodes() if any(admits(use, node) for use in uses))
+        problem = access.reason if (access := problem_of(view, path)) is not None else ""
+    return {
         **show_meta(path.id, path.meta),
         "Path": path.spec.name,
         "NodeID": path.node_id if path.is_home else "",
         "Hostname": path.hostname if path.is_home else "",
         "Services": sorted({use.service.spec.name for use in uses}),
         "Targets": sorted_by_key(path.targets),
+        **omit_none(Nodes=nodes, Problem=problem),
     }
-    if with_nodes:
-        shown["Nodes"] = sorted(hostname_of(node) for node in view.nodes() if any(admits(use, node) for use in uses))
-        shown["Problem"] = access.reason if (access := problem_of(view, path)) is not None else ""
-    return shown

@@ -13,6 +13,7 @@ from core.transport.duplex import run_together
 from core.transport.streams import Stream
 from manager.streams.node_streams import Streams
 from proto.streams_pb2 import PortConnection, StreamRequest
+from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.audit import log_connection
 from pyswarm.daemon.http.errors import rpc
@@ -28,7 +29,7 @@ log = logger("pyswarm.engineapi")
 async def show_tasks(request: web.Request) -> web.Response:
     """Return the `ID` and `Name` of each running task of a service, in the order in which connections try them."""
     tasks = await _tasks(request)
-    return json_response([{"ID": task.id, "Name": f"{task.service_name}.{task.place}"} for task in tasks])
+    return json_response([api.TaskName(ID=task.id, Name=f"{task.service_name}.{task.place}") for task in tasks])
 
 
 async def connect(request: web.Request) -> web.StreamResponse:

@@ -20,7 +20,9 @@ from manager.queries.releases import (
     unpacked,
 )
 from manager.state.store import View
+from pyswarm.common import api
 from pyswarm.common.http import json_response, parse_json
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.services import warnings_about
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
@@ -30,7 +32,6 @@ from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import NODE, control, flag, new_request_id
 from pyswarm.daemon.wire.explanation import show_findings
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_zero
 from pyswarm.daemon.wire.releases import read_deployment, read_rollback, show_object, show_release
 
 _MAX_BODY = 16 << 20
@@ -66,8 +67,8 @@ async def list_releases(request: web.Request) -> web.Response:
     view, _ = await control(request).read_state()
     releases = releases_of(view, request.match_info["stack"])
     shown = [_shown(view, release, {}) for release in releases]
-    if releases:
-        shown[0] |= omit_zero(Differs=differing_services(view, releases[0]))
+    if releases and (differing := differing_services(view, releases[0])):
+        shown[0]["Differs"] = differing
     return json_response(shown)
 
 
@@ -104,9 +105,11 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
     release, is_new = result.release, result.outcome == Outcome.CREATED
     if release is not None and is_new and not is_dry:
         log_change(request, release.name, "release")
-    body = {
+    body: api.ReleaseResult = {
         "Outcome": result.outcome,
-        **omit_zero(Release=release and show_release(release, {}, with_specs=is_dry), Skipped=list(result.skipped)),
+        **omit_zero(
+            Release=show_release(release, {}, with_specs=is_dry) if release else None, Skipped=list(result.skipped)
+        ),
         "Objects": [show_object(item) for item in result.objects],
         "Warnings": list(dict.fromkeys(_warnings(request, release, before))) if release and is_new else [],
     }
@@ -119,9 +122,11 @@ def _warnings(request: web.Request, release: Release, before: Mapping[str, Servi
         yield from warnings_about(request, spec, before.get(spec.name), Service(spec=spec))
 
 
-def _shown(view: View, release: Release, details: Mapping[str, Json], with_specs: bool = False) -> Json:
+def _shown(
+    view: View, release: Release, details: Mapping[str, api.ReleaseProgress], with_specs: bool = False
+) -> api.Release:
     is_restorable = any(item.id == release.id for item in restorable(view, releases_of(view, release.stack)))
-    return show_release(release, details, with_specs) | omit_zero(Restorable=is_restorable)
+    return {**show_release(release, details, with_specs), **omit_zero(Restorable=is_restorable)}
 
 
 def _findings(view: View, release: Release, name: str, verdict: Verdict, now: int) -> list[Finding]:
@@ -134,10 +139,12 @@ def _findings(view: View, release: Release, name: str, verdict: Verdict, now: in
     return in_order([*verdict.status.findings, *verdict.routes])
 
 
-async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[Finding]) -> Json:
+async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[Finding]) -> api.ReleaseProgress:
     # Clients poll, so only problems are worth a call to a node.
     problems = [item for item in findings if item.is_problem]
     completed = await with_diagnostics(problems, control(request), request.app[NODE].streams()) if problems else []
     shown = show_findings([*completed, *(item for item in findings if not item.is_problem)])
-    counts = {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}
+    counts: api.ReleaseProgress = (
+        {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}
+    )
     return {"Progress": verdict.progress, **counts, **omit_zero(WaitsFor=list(verdict.waits_for), **shown)}

@@ -17,13 +17,15 @@ from manager.routing.certificates.choice import certificate_for
 from manager.routing.servers import server_of
 from manager.routing.settings import router_of
 from manager.state.store import View
+from pyswarm.common import api
 from pyswarm.common.http import read_body
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.http.request import control, filters
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.explanation import show_findings
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.json_types import Json, omit_zero, show_time
+from pyswarm.daemon.wire.json_types import show_time
 from pyswarm.daemon.wire.secrets_and_configs import read_secret_spec
 from pyswarm.daemon.wire.service import read_service_spec
 
@@ -48,17 +50,21 @@ async def list_routes(request: web.Request) -> web.StreamResponse:
             routes, tasks = settings_of(service.spec).routes, view.tasks_of_service(service.id)
             servers = [server for task in tasks if (server := server_of(view, task, service, routes))]
             shown += [
-                _show(view, service, route, findings) | {"Servers": sum(bool(item.port_for(route)) for item in servers)}
+                _show(view, service, route, findings, sum(bool(item.port_for(route)) for item in servers))
                 for route, findings in check.of_routes(service)
                 if matches(service, route)
             ]
     return await list_response(request, shown, lambda item: item)
 
 
-def _show(view: View, service: Service, route: Route, findings: list[Finding]) -> Json:
+def _show(view: View, service: Service, route: Route, findings: list[Finding], servers: int) -> api.Route:
     has_tls = router_of(view).spec.tls
     certificate = certificate_for(view, route.host, tls_of(route, route.host)).certificate if has_tls else None
-    served = certificate and {"Issuer": certificate.spec.issuer, "NotAfter": show_time(certificate.not_after)}
+    served = (
+        None
+        if certificate is None
+        else api.ServedCertificate(Issuer=certificate.spec.issuer, NotAfter=show_time(certificate.not_after))
+    )
     return {
         "Key": route.key,
         "URL": url_of(view, route),
@@ -77,6 +83,7 @@ def _show(view: View, service: Service, route: Route, findings: list[Finding]) -
         **omit_zero(Certificate=served),
         "Answers": answers(findings),
         **show_findings(findings),
+        "Servers": servers,
     }
 
 

@@ -4,7 +4,7 @@ import asyncio
 import secrets
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from typing import Any
+from typing import Any, Unpack
 
 from aiohttp import web
 
@@ -17,6 +17,7 @@ from core.transport.streams import MAX_DATA, Stream
 from manager.queries.tasks import ended_by_itself, is_dead, is_wanted
 from manager.workloads.one_offs import check_no_second_writer, one_off_spec
 from proto.streams_pb2 import EngineCall, StreamRequest
+from pyswarm.common import api
 from pyswarm.common.http import as_json, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.registry_auth import with_credentials
@@ -74,11 +75,11 @@ class _Session:
         self._input = asyncio.Queue[bytes](INPUT_WINDOW)
         self._task_id = ""
 
-    def tell(self, **fields: object) -> None:
+    def tell(self, **fields: Unpack[api.RunMessage]) -> None:
         if not self._writer.is_closing():
             self._writer.write(framed(SYSTEM, as_json(fields)))
 
-    async def serve(self) -> dict[str, object]:
+    async def serve(self) -> api.RunMessage:
         """Return the last message for the client, when the task has ended or the client has gone."""
         work = asyncio.create_task(self._run_task())
         parts = [work, asyncio.create_task(self._read_input()), asyncio.create_task(self._renew_lease())]
@@ -92,7 +93,7 @@ class _Session:
         finally:
             await _cancel(parts)
 
-    async def _run_task(self) -> dict[str, object] | None:
+    async def _run_task(self) -> api.RunMessage | None:
         task = await self._wait_for(TaskState.READY)
         if not is_dead(task):
             call = EngineCall(task_id=task.id, method="POST", action="attach", query=_ATTACH, is_raw=True)

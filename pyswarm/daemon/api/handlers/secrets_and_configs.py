@@ -8,6 +8,7 @@ from core.ids import is_id
 from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
 from manager.control.references import version_with
 from manager.state.store import lookup
+from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.http.errors import rpc
@@ -27,7 +28,9 @@ class _Writes:
     async def create(self, request: web.Request) -> web.Response:
         cluster = control(request)
         spec = self._spec(await read_body(request))
-        return json_response({"ID": await rpc(cluster.create_secret_or_config(spec, new_request_id()))}, status=201)
+        return json_response(
+            api.Created(ID=await rpc(cluster.create_secret_or_config(spec, new_request_id()))), status=201
+        )
 
     async def update(self, request: web.Request) -> web.Response:
         """Change the labels. Nothing else can be changed."""
@@ -50,7 +53,7 @@ class _Writes:
                 self._kind, ref, data, new_request_id(), keep_services=keep_services, by=author(request)
             )
         )
-        return json_response({"ID": version_id}, status=201)
+        return json_response(api.Created(ID=version_id), status=201)
 
     async def compare(self, request: web.Request) -> web.Response:
         """Return in `Same` whether the newest version of a secret or config has the `Data` of the body.
@@ -62,7 +65,7 @@ class _Writes:
         is_same = await rpc(cluster.has_data(self._kind, request.match_info["ref"], data))
         view, _ = await cluster.read_state()
         used = version_with(view, lookup(view, self._kind, request.match_info["ref"]), data)
-        return json_response({"Same": is_same, "ID": used.id if used else ""})
+        return json_response(api.Comparison(Same=is_same, ID=used.id if used else ""))
 
     async def remove(self, request: web.Request) -> web.Response:
         await rpc(control(request).remove_secret_or_config(self._kind, request.match_info["ref"]))

@@ -20,7 +20,9 @@ from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.scheduler.unknown_keys import warnings_on
 from manager.storage.volumes import problems
 from manager.workloads.autoscaler.checks import autoscale_warnings
+from pyswarm.common import api
 from pyswarm.common.http import as_json, json_response, read_body
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.own_fields import with_no_new_privileges, with_own_fields
@@ -32,7 +34,6 @@ from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag
 from pyswarm.daemon.http.response import done, list_response, merge
 from pyswarm.daemon.wire.endpoint import stated_host_addresses
 from pyswarm.daemon.wire.explanation import show_explanation
-from pyswarm.daemon.wire.json_types import omit_zero
 from pyswarm.daemon.wire.privileges import omits_no_new_privileges
 from pyswarm.daemon.wire.service import (
     has_dependencies,
@@ -67,7 +68,7 @@ async def create(request: web.Request) -> web.Response:
     service = await rpc(cluster.create_service(spec, new_request_id(), author(request), _is_with_stack(request)))
     log_change(request, service.spec.name, "create")
     warnings = warnings_about(request, spec, None, service)
-    return json_response({"ID": service.id, **omit_zero(Warnings=warnings)}, status=201)
+    return json_response(api.Created(ID=service.id, **omit_zero(Warnings=warnings)), status=201)
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -100,7 +101,7 @@ async def update(request: web.Request) -> web.Response:
         service = await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
         log_change(request, current.spec.name, "update")
         warnings = warnings_about(request, spec, current, service)
-    return json_response({"Warnings": warnings or None})
+    return json_response(api.Warnings(Warnings=warnings or None))
 
 
 def _stored_at(request: web.Request, service_id: str, wanted: int) -> Service | None:
@@ -200,7 +201,7 @@ async def check(request: web.Request) -> web.Response:
         check_features(view, spec, view.service_by_name(spec.name))
     unlikely = (text for spec in specs for text in unlikely_values(spec))
     warnings = [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely]
-    return json_response({"Warnings": warnings})
+    return json_response(api.Warnings(Warnings=warnings))
 
 
 async def dry_run(request: web.Request) -> web.Response:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from identity.unlock import unlock_key_text
+from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, flag, version
@@ -38,7 +39,7 @@ async def update(request: web.Request) -> web.Response:
 
 async def unlock_key(request: web.Request) -> web.Response:
     """Return the unlock key; empty if autolock is off. No other response contains it."""
-    return json_response({"UnlockKey": unlock_key_text(await rpc(control(request).get_unlock_key()))})
+    return json_response(api.UnlockKey(UnlockKey=unlock_key_text(await rpc(control(request).get_unlock_key()))))
 
 
 async def unlock(request: web.Request) -> web.Response:

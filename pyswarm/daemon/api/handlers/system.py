@@ -15,11 +15,12 @@ from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
 from core.ports import DATA_PATH_PORT
+from pyswarm.common import api
 from pyswarm.common.http import json_response
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.versions import MIN_API_VERSION, PYSWARM_VERSION
-from pyswarm.daemon.wire.json_types import Json, omit_zero
 
 _TWO_MANAGERS = (
     "WARNING: two managers tolerate no failure: if either fails, the cluster cannot be changed. "
@@ -35,7 +36,7 @@ async def ping(request: web.Request) -> web.Response:
 
 
 async def version(request: web.Request) -> web.Response:
-    details = {
+    details: api.VersionDetails = {
         "ApiVersion": await request.app[ENGINE].find_api_version(),
         "MinAPIVersion": MIN_API_VERSION,
         "Os": "linux",
@@ -45,9 +46,13 @@ async def version(request: web.Request) -> web.Response:
         "GoVersion": "",
         "BuildTime": "",
     }
-    engine = {"Name": "Engine", "Version": PYSWARM_VERSION, "Details": {**details, "Experimental": "false"}}
+    engine: api.Component = {
+        "Name": "Engine",
+        "Version": PYSWARM_VERSION,
+        "Details": {**details, "Experimental": "false"},
+    }
     return json_response(
-        {"Platform": {"Name": "pyswarm"}, "Components": [engine], "Version": PYSWARM_VERSION, **details}
+        api.DaemonVersion(Platform={"Name": "pyswarm"}, Components=[engine], Version=PYSWARM_VERSION, **details)
     )
 
 
@@ -65,11 +70,11 @@ async def info(request: web.Request) -> web.Response:
     return json_response({**engine, "Swarm": swarm, "Warnings": list(warnings) or None})
 
 
-async def _show_local_swarm(node: NodeApi) -> Json:
+async def _show_local_swarm(node: NodeApi) -> api.SwarmInfo:
     """Return the node's membership. If the cluster's state cannot be read, include the error instead."""
     status = node.status()
-    peers = [{"NodeID": peer.node_id, "Addr": peer.addr} for peer in status.remote_managers]
-    local: Json = {
+    peers = [api.Peer(NodeID=peer.node_id, Addr=peer.addr) for peer in status.remote_managers]
+    local: api.SwarmInfo = {
         "NodeID": status.node_id,
         "NodeAddr": status.addr,
         "LocalNodeState": status.state,
@@ -87,7 +92,7 @@ async def _show_local_swarm(node: NodeApi) -> Json:
         return {**local, "Error": status.error or error.message}
 
 
-def _show_data_path_port(node: NodeApi, engine: Mapping[str, Any]) -> Json:
+def _show_data_path_port(node: NodeApi, engine: Mapping[str, Any]) -> api.SwarmInfo:
     """Return the UDP port that this node's networks use or would use, unless it is the usual one.
 
     Docker has no such field. Workers and machines outside a cluster need it for `pyswarm check`.
@@ -97,7 +102,7 @@ def _show_data_path_port(node: NodeApi, engine: Mapping[str, Any]) -> Json:
     return {} if port in (0, DATA_PATH_PORT) else {"DataPathPort": port}
 
 
-async def _show_membership(node: NodeApi) -> Json:
+async def _show_membership(node: NodeApi) -> api.SwarmInfo:
     await import_late("pyswarm.daemon.wire.cluster")  # it loads some of the manager's modules
     from pyswarm.daemon.wire.cluster import show_cluster
     from pyswarm.daemon.wire.tls import rotation_warnings
@@ -105,7 +110,7 @@ async def _show_membership(node: NodeApi) -> Json:
     control = node.control()
     cluster, nodes = await control.get_cluster(), await control.list_nodes({})
     managers = sum(member.spec.role is Role.MANAGER for member in nodes)
-    shown: Json = {"Nodes": len(nodes), "Managers": managers, "Cluster": show_cluster(cluster)}
+    shown: api.SwarmInfo = {"Nodes": len(nodes), "Managers": managers, "Cluster": show_cluster(cluster)}
     problems = (
         f"WARNING: {problem}"
         for member in nodes
@@ -116,7 +121,7 @@ async def _show_membership(node: NodeApi) -> Json:
     return {**shown, **omit_zero(Warnings=warnings)}
 
 
-def _without_engine() -> dict[str, Any]:
+def _without_engine() -> api.Info:
     return {
         "ID": "",
         "Name": socket.gethostname(),

@@ -16,10 +16,10 @@ from manager.state.store.level import level_for, level_of
 from manager.storage.paths import advice
 from manager.storage.volumes import problems
 from manager.storage.volumes.findings import of_tasks
+from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import control, filters, flag
 from pyswarm.daemon.http.response import done, list_response
-from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.service import read_service_spec
 from pyswarm.daemon.wire.volumes import read_command, show_unbound, show_volume
 
@@ -34,7 +34,7 @@ async def list_volumes(request: web.Request) -> web.StreamResponse:
     if flag(request, "all"):
         volumes += _unbound(view)
 
-    def show(volume: Volume) -> Json:
+    def show(volume: Volume) -> api.VolumePlace:
         return show_volume(view, volume, now) if volume.id else show_unbound(view, volume)
 
     return await list_response(request, list(filter(matches, volumes)), show)
@@ -93,7 +93,7 @@ async def of_service(request: web.Request) -> web.Response:
     view, now = await control(request).read_state()
     service = lookup(view, Service, request.match_info["ref"])
     found = of_tasks(view, service, list(filter(is_live, view.tasks_of_service(service.id))), now)
-    return json_response({"Problems": [finding.message for finding in found]})
+    return json_response(api.VolumeNotes(Problems=[finding.message for finding in found]))
 
 
 async def of_spec(request: web.Request) -> web.Response:
@@ -104,14 +104,14 @@ async def of_spec(request: web.Request) -> web.Response:
     cluster, spec = control(request), read_service_spec(await read_body(request))
     validate_service_spec(spec)
     view, _ = await cluster.read_state()
-    return json_response({"Plan": problems.plan_of(view, spec), "Warnings": problems.of_spec(view, spec)})
+    return json_response(api.VolumeNotes(Plan=problems.plan_of(view, spec), Warnings=problems.of_spec(view, spec)))
 
 
 async def of_node(request: web.Request) -> web.Response:
     """Return in `Drain` what a drain of the node means for its volumes and for the paths that services mount."""
     view, _ = await control(request).read_state()
     node = lookup(view, Node, request.match_info["ref"])
-    return json_response({"Drain": [*problems.of_drain(view, node), *advice.of_drain(view, node)]})
+    return json_response(api.VolumeNotes(Drain=[*problems.of_drain(view, node), *advice.of_drain(view, node)]))
 
 
 async def _respond_volume(request: web.Request, ref: str) -> web.Response:

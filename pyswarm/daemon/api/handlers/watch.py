@@ -11,10 +11,11 @@ from core.logs import logger
 from core.model import Task
 from manager.state.store import EventKind
 from manager.streams.watch import NEVER, Changes, Selector
+from pyswarm.common import api
 from pyswarm.common.http import JSON, as_json
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, flag
-from pyswarm.daemon.wire.json_types import Json, omit_zero
 from pyswarm.daemon.wire.kinds import SHOWN
 from pyswarm.daemon.wire.task import show_short_task
 
@@ -53,7 +54,7 @@ async def watch(request: web.Request) -> web.StreamResponse:
     return response
 
 
-def _show(changes: Changes) -> Json:
+def _show(changes: Changes) -> api.Changes:
     tasks = {event.object.id: event for event in changes.events if isinstance(event.object, Task)}
     removed = [task_id for task_id, event in tasks.items() if event.kind is EventKind.DELETE]
     kinds = {SHOWN[type(event.object)].type_name for event in changes.events if type(event.object) in SHOWN}
@@ -72,5 +73,5 @@ def _batches(tasks: Sequence[Task]) -> Iterable[Sequence[Task]]:
     return (tasks[start : start + _BATCH] for start in range(0, len(tasks), _BATCH))
 
 
-def _line(value: Json) -> bytes:
+def _line(value: api.Changes) -> bytes:
     return as_json(value) + b"\n"

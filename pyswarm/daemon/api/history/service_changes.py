@@ -10,8 +10,8 @@ from core.settings.labels import STOPPED
 from core.settings.service import settings_of
 from core.units import format_duration
 from core.words import pluralize
+from pyswarm.common import api
 from pyswarm.common.spec_changes import changes, other_versions
-from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.service import show_service_spec
 
 _PREFIXES = ("TaskTemplate.ContainerSpec.", "TaskTemplate.", "EndpointSpec.", "Mode.Replicated.", "Mode.")
@@ -95,7 +95,7 @@ def _spec_changes(earlier: Service, later: Service, network_names: Mapping[str, 
         yield "credentials for the registry"
 
 
-def _with_short_image(spec: Json, old: ServiceSpec, new: ServiceSpec) -> Json:
+def _with_short_image(spec: api.ServiceSpec, old: ServiceSpec, new: ServiceSpec) -> api.ServiceSpec:
     """Leave the digest out of the image in `spec` if the old and the new image differ even without their digests."""
     images = {_without_digest(item.task.container.image) for item in (old, new)}
     if len(images) == 2:

@@ -1,0 +1,174 @@
+"""Findings, explanations, events and resource usage."""
+
+from typing import NotRequired, TypedDict, final
+
+Subject = TypedDict("Subject", {"Type": str, "Name": str, "ID": str}, total=False)
+
+
+class Finding(TypedDict):
+    """A finding. Daemons of version 0.3.0 call its `Code` `Kind`."""
+
+    Code: NotRequired[str]
+    Kind: NotRequired[str]
+    Severity: NotRequired[str]
+    Message: str
+    Subject: NotRequired[Subject]
+    Services: NotRequired[list[str]]
+    Remedy: NotRequired[str]
+    Command: NotRequired[str]
+    TaskID: NotRequired[str]
+    Route: NotRequired[str]
+    URL: NotRequired[str]
+    Undecided: NotRequired[bool]
+    Details: NotRequired[list[str]]
+
+
+Findings = TypedDict("Findings", {"Findings": list[Finding]})
+Objection = TypedDict("Objection", {"Filter": str, "Reasons": list[str]})
+
+
+class NodeVerdict(TypedDict):
+    ID: str
+    Hostname: str
+    Tasks: NotRequired[int]
+    Planned: NotRequired[int]
+    Objections: list[Objection]
+    Failures: NotRequired[str]
+
+
+class Explanation(TypedDict):
+    ServiceID: NotRequired[str]
+    ServiceName: NotRequired[str]
+    TaskID: NotRequired[str]
+    NodeID: NotRequired[str]
+    Waiting: int
+    Message: str
+    Nodes: list[NodeVerdict]
+    Volumes: NotRequired[list[str]]
+    Findings: NotRequired[list[Finding]]
+
+
+class Slot(TypedDict):
+    Number: int
+    State: str
+    NodeID: NotRequired[str]
+    Error: NotRequired[str]
+    Failures: NotRequired[int]
+    Abandoned: NotRequired[bool]
+
+
+class ServiceStatus(TypedDict, total=False):
+    """The status of a service. For daemons of version 0.3.0, clients compute the keys that they need."""
+
+    ServiceID: str
+    ServiceName: str
+    Phase: str
+    Running: int
+    Desired: int
+    Completed: int
+    Done: int
+    Total: int
+    Active: int
+    Cause: Finding
+    Abandoned: int
+    UpdateFailure: str
+    Awaits: str
+    Rejections: int
+    Slots: list[Slot]
+
+
+class HistoryEntry(TypedDict):
+    Time: str
+    LastTime: str
+    Event: str
+    Details: str
+    Tasks: NotRequired[list[str]]
+
+
+History = TypedDict("History", {"CompleteSince": NotRequired[str], "Events": list[HistoryEntry]})
+Actor = TypedDict("Actor", {"ID": str, "Attributes": dict[str, str]}, total=False)
+OlderEvent = TypedDict("OlderEvent", {"status": str, "id": str, "from": str}, total=False)
+"""The keys that engines add to the events of containers, for clients of earlier API versions."""
+
+
+class Event(OlderEvent):
+    Type: str
+    Action: str
+    Actor: Actor
+    scope: str
+    time: int
+    timeNano: int
+
+
+class Usage(TypedDict):
+    CPU: float
+    Memory: int
+    MemoryLimit: int
+    NetworkReceived: int
+    NetworkSent: int
+    DiskRead: int
+    DiskWritten: int
+    Processes: int
+
+
+@final
+class ServiceUsage(Usage):
+    ID: str
+    Name: str
+    Tasks: int
+
+
+@final
+class TaskUsage(Usage):
+    ID: str
+    Name: str
+    ServiceID: str
+    NodeID: str
+    ContainerID: str
+
+
+class NodeUsage(TypedDict):
+    ID: str
+    Hostname: str
+    Tasks: int
+    CPU: float
+    CPUs: float
+    CPUReserved: float
+    Memory: int
+    MemoryTotal: int
+    MemoryReserved: int
+
+
+MissingReport = TypedDict("MissingReport", {"NodeID": str, "Hostname": str, "Reason": str})
+
+
+class Stats(TypedDict):
+    Time: str
+    Services: list[ServiceUsage]
+    Tasks: list[TaskUsage]
+    Nodes: list[NodeUsage]
+    Missing: list[MissingReport]
+
+
+class Traffic(TypedDict):
+    Requests: int
+    ClientErrors: int
+    ServerErrors: int
+    FailedConnections: int
+    Latency: float
+
+
+class RouteTraffic(Traffic):
+    Route: str
+    ServiceID: str
+    ServiceName: str
+
+
+Load = TypedDict("Load", {"Metric": str, "Value": float, "Target": float, "Text": str})
+
+
+class AutoscaleStatus(TypedDict):
+    ServiceID: str
+    Loads: list[Load]
+    Hold: NotRequired[str]
+    ShrinksAt: NotRequired[str]

@@ -1,0 +1,265 @@
+"""Services, their tasks, secrets and configs, and the releases of stacks."""
+
+from typing import NotRequired, TypedDict
+
+from pyswarm.common.api.base import Labels, Meta, Version
+from pyswarm.common.api.monitoring import Finding
+from pyswarm.common.api.networks import Attachment
+from pyswarm.common.api.specs import EndpointSpec, GenericResource, Port, SecretSpec, ServiceSpec, TaskSpec
+
+VirtualIP = TypedDict("VirtualIP", {"NetworkID": str, "Addr": str})
+
+
+class Endpoint(TypedDict, total=False):
+    Spec: EndpointSpec
+    Ports: list[Port]
+    VirtualIPs: list[VirtualIP]
+
+
+class UpdateStatus(TypedDict, total=False):
+    State: str
+    StartedAt: str
+    CompletedAt: str
+    Message: str
+
+
+Iteration = TypedDict("Iteration", {"Index": int}, total=False)
+JobStatus = TypedDict("JobStatus", {"JobIteration": Iteration, "LastExecution": str}, total=False)
+TaskCounts = TypedDict("TaskCounts", {"RunningTasks": int, "DesiredTasks": int, "CompletedTasks": int}, total=False)
+
+
+class Canary(TypedDict):
+    Step: int
+    Steps: list[int]
+    Share: int
+    StepStartedAt: NotRequired[str]
+    Requests: int
+    Errors: int
+    Aborts: int
+    OldRequests: int
+    OldErrors: int
+    OldAborts: int
+
+
+class CronRun(TypedDict, total=False):
+    Iteration: int
+    ScheduledAt: str
+    StartedAt: str
+    Result: str
+    EndedAt: str
+    Message: str
+    Manual: bool
+
+
+DroppedTimes = TypedDict("DroppedTimes", {"First": str, "Last": str, "Count": int, "Reason": str})
+
+
+class Cron(TypedDict):
+    Schedule: str
+    Timezone: str
+    Overlap: str
+    Deadline: int
+    Timeout: NotRequired[int]
+    Paused: bool
+    NextTimes: list[str]
+    Run: NotRequired[CronRun]
+    PreviousRun: NotRequired[CronRun]
+    LastSuccess: NotRequired[CronRun]
+    LastFailure: NotRequired[CronRun]
+    Skipped: NotRequired[DroppedTimes]
+    Missed: NotRequired[DroppedTimes]
+    Overlaps: int
+
+
+AutoscaleStep = TypedDict("AutoscaleStep", {"Time": str, "From": int, "To": int, "Reason": str})
+
+
+class Autoscale(TypedDict):
+    Minimum: int
+    Maximum: int
+    DownAfter: int
+    LastStep: NotRequired[AutoscaleStep]
+
+
+class Rebalance(TypedDict):
+    MaxUnavailable: int
+    Order: str
+    Moved: int
+    StartedAt: str
+    CompletedAt: NotRequired[str]
+    Error: NotRequired[str]
+
+
+Workload = TypedDict("Workload", {"Cron": Cron, "Autoscale": Autoscale}, total=False)
+
+
+class Service(Meta, Workload):
+    Spec: ServiceSpec
+    PreviousSpec: NotRequired[ServiceSpec]
+    Endpoint: Endpoint
+    UpdateStatus: NotRequired[UpdateStatus]
+    JobStatus: NotRequired[JobStatus]
+    ServiceStatus: NotRequired[TaskCounts]
+    Canary: NotRequired[Canary]
+    Rebalance: NotRequired[Rebalance]
+    Error: NotRequired[str]
+    Blocked: NotRequired[str]
+
+
+class ContainerStatus(TypedDict, total=False):
+    ContainerID: str
+    PID: int
+    ExitCode: int
+    ImageVolumes: list[str]
+
+
+PortStatus = TypedDict("PortStatus", {"Ports": list[Port]}, total=False)
+
+
+class Readiness(TypedDict, total=False):
+    State: str
+    Port: int
+    Address: str
+    Status: int
+    OpenPorts: list[int]
+
+
+class TaskStatus(TypedDict):
+    Timestamp: str
+    State: str
+    Message: NotRequired[str]
+    Err: NotRequired[str]
+    ContainerStatus: NotRequired[ContainerStatus]
+    PortStatus: PortStatus
+    Readiness: NotRequired[Readiness]
+
+
+MainTask = TypedDict("MainTask", {"ID": str, "Shares": list[str]})
+TaskRun = TypedDict("TaskRun", {"JobIteration": Iteration, "ScheduledAt": str, "MainTask": MainTask}, total=False)
+
+
+class BaseTask(TaskRun):
+    ID: str
+    CreatedAt: str
+    ServiceID: str
+    Slot: NotRequired[int]
+    NodeID: NotRequired[str]
+    Canary: NotRequired[bool]
+    Status: TaskStatus
+    DesiredState: str
+
+
+class ShortTask(BaseTask):
+    Image: str
+
+
+class TaskWithoutSpec(BaseTask):
+    Version: Version
+    UpdatedAt: str
+    Labels: Labels
+    NetworksAttachments: NotRequired[list[Attachment]]
+    GenericResources: NotRequired[list[GenericResource]]
+
+
+class Task(TaskWithoutSpec):
+    Spec: TaskSpec
+
+
+TaskName = TypedDict("TaskName", {"ID": str, "Name": str})
+
+
+class Changes(TypedDict, total=False):
+    """A line of `/pyswarm/watch`."""
+
+    Tasks: list[ShortTask]
+    Removed: list[str]
+    Changed: list[str]
+    Complete: bool
+
+
+class RunMessage(TypedDict, total=False):
+    """A message of the daemon in the stream of `/pyswarm/runs`."""
+
+    Waiting: str
+    TaskID: str
+    Running: bool
+    Sent: bool
+    ExitCode: int
+    Error: str
+
+
+class Secret(Meta):
+    """A secret or a config."""
+
+    Revision: NotRequired[int]
+    SupersededBy: NotRequired[str]
+    Spec: SecretSpec
+
+
+Comparison = TypedDict("Comparison", {"Same": bool, "ID": NotRequired[str]})
+
+
+class ReleaseCause(TypedDict):
+    Code: str
+    Message: str
+    Service: NotRequired[str]
+    TaskID: NotRequired[str]
+    Release: NotRequired[int]
+
+
+class ReleaseProgress(TypedDict, total=False):
+    Progress: str
+    Running: int
+    Desired: int
+    WaitsFor: list[str]
+    Findings: list[Finding]
+
+
+ReleaseSpecs = TypedDict("ReleaseSpecs", {"Spec": ServiceSpec, "Earlier": ServiceSpec}, total=False)
+
+
+class ReleasedService(ReleaseProgress, ReleaseSpecs):
+    Name: str
+    Action: str
+    OneShot: NotRequired[bool]
+    NotReverted: NotRequired[str]
+
+
+class Release(TypedDict):
+    """A release. That of a dry run is not stored, and lacks the keys of `Meta`."""
+
+    ID: NotRequired[str]
+    Version: NotRequired[Version]
+    CreatedAt: NotRequired[str]
+    UpdatedAt: NotRequired[str]
+    Stack: str
+    Number: int
+    State: str
+    By: str
+    Revert: str
+    EndedAt: NotRequired[str]
+    ClientUser: NotRequired[str]
+    ClientHost: NotRequired[str]
+    Commit: NotRequired[str]
+    Dirty: NotRequired[bool]
+    Message: NotRequired[str]
+    IsRollback: NotRequired[bool]
+    RollbackTo: NotRequired[int]
+    Undoes: NotRequired[int]
+    Previous: NotRequired[int]
+    Cause: NotRequired[ReleaseCause]
+    RevertCause: NotRequired[ReleaseCause]
+    Services: list[ReleasedService]
+    Restorable: NotRequired[bool]
+    Differs: NotRequired[list[str]]
+
+
+ReleasedObject = TypedDict("ReleasedObject", {"Kind": str, "Name": str, "Action": str})
+
+
+class ReleaseResult(TypedDict):
+    Outcome: str
+    Release: NotRequired[Release]
+    Skipped: NotRequired[list[str]]
+    Objects: list[ReleasedObject]
+    Warnings: list[str]

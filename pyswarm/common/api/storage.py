@@ -1,0 +1,155 @@
+"""Volumes, their backups, paths on nodes, and the cluster's images."""
+
+from typing import NotRequired, TypedDict, final
+
+from pyswarm.common.api.base import Json, Labels, Meta, Platform
+
+Departure = TypedDict("Departure", {"Hostname": str, "At": NotRequired[str], "Reason": str})
+
+
+class Transfer(TypedDict):
+    ID: str
+    Kind: str
+    Hostname: str
+    Step: str
+    Copied: int
+    Total: int
+    StartedAt: NotRequired[str]
+    DataAt: NotRequired[str]
+    Installing: bool
+    Error: str
+
+
+class BackupCheck(TypedDict):
+    State: str
+    Running: bool
+    Writer: str
+    Reader: str
+    FinishedAt: NotRequired[str]
+
+
+class Runs(TypedDict):
+    Every: int
+    Running: bool
+    StartedAt: NotRequired[str]
+    FinishedAt: NotRequired[str]
+    DataAt: NotRequired[str]
+    Error: str
+    Overdue: bool
+    Check: NotRequired[BackupCheck]
+    """Only for backups."""
+
+
+class BackupProgress(TypedDict, total=False):
+    Schedule: str
+    Timezone: str
+    NextAt: str
+    Copied: int
+    Total: int
+
+
+class Backup(Runs, BackupProgress):
+    Target: str
+
+
+@final
+class Standby(Runs):
+    Hostname: str
+
+
+Schedules = TypedDict("Schedules", {"Backup": Backup, "Standby": Standby}, total=False)
+Snapshot = TypedDict("Snapshot", {"ID": str, "At": NotRequired[str], "Size": int, "Current": bool})
+
+
+class VolumeCopy(TypedDict):
+    NodeID: str
+    Hostname: str
+    ID: str
+    Kind: str
+    Size: int
+    At: NotRequired[str]
+    ExpiresAt: NotRequired[str]
+
+
+class VolumePlace(TypedDict):
+    """All that is known about a volume that has no home in the cluster."""
+
+    Name: str
+    Bound: bool
+    NodeID: str
+    Hostname: str
+    Services: list[str]
+
+
+class Volume(Meta, VolumePlace, Schedules):
+    NodeState: str
+    Generation: int
+    HasData: bool
+    Size: int
+    Placement: str
+    Labels: Labels
+    Problems: list[str]
+    Removing: bool
+    RemovalError: str
+    Left: NotRequired[Departure]
+    Transfer: NotRequired[Transfer]
+    Snapshots: list[Snapshot]
+    Copies: list[VolumeCopy]
+
+
+class VolumeNotes(TypedDict, total=False):
+    """The response of a call about the volumes of a service, a spec or a node."""
+
+    Problems: list[str]
+    Plan: list[str]
+    Warnings: list[str]
+    Drain: list[str]
+
+
+class BackupTargetSpec(TypedDict, total=False):
+    Name: str
+    Labels: Labels
+    URL: str
+    Secret: str
+
+
+class BackupTarget(Meta):
+    Spec: BackupTargetSpec
+
+
+class HostPath(Meta):
+    Path: str
+    NodeID: str
+    Hostname: str
+    Services: list[str]
+    Targets: dict[str, str]
+    Nodes: NotRequired[list[str]]
+    Problem: NotRequired[str]
+
+
+ImageHolder = TypedDict("ImageHolder", {"NodeID": str, "Hostname": str, "State": str, "Error": str})
+
+
+class Image(Meta):
+    Name: str
+    Tags: list[str]
+    Digest: str
+    Reference: str
+    Labels: Labels
+    Size: int
+    Platforms: list[Platform]
+    PushedAt: str
+    Copies: int
+    WantedCopies: int
+    Holders: list[ImageHolder]
+    UsedBy: list[str]
+    Problem: str
+
+
+PrunedImages = TypedDict("PrunedImages", {"ImagesDeleted": list[str], "SpaceReclaimed": int})
+MissingBlobs = TypedDict("MissingBlobs", {"Missing": list[str], "Sizes": NotRequired[dict[str, int | None]]})
+BuildMessage = TypedDict(
+    "BuildMessage", {"Output": str, "Error": str, "ID": str, "Manifests": list[dict[str, Json]]}, total=False
+)
+Descriptor = TypedDict("Descriptor", {"mediaType": str, "digest": str, "size": int})
+Distribution = TypedDict("Distribution", {"Descriptor": Descriptor, "Platforms": list[dict[str, str]] | None})

@@ -22,7 +22,7 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from core.model.routing import RouterProxy
+from core.model.router_messages import RouterProxy
 from core.timing import AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation

@@ -93,7 +93,7 @@ from core.model.releases import (
     ReleaseSpecs,
     WantedService,
 )
-from core.model.router import AcmeAccount, AcmeSettings, RouterSpec
+from core.model.router_settings import AcmeAccount, AcmeSettings, RouterSpec
 from core.model.run_options import Hook, RunOptions
 from core.model.secrets_and_configs import (
     Reference,

@@ -11,8 +11,8 @@ from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
 from core.model.paths import HostPathSpec, PathState
 from core.model.releases import ReleaseCause, ReleasedObject, ReleasedService, ReleaseMark, ReleaseOptions
-from core.model.router import AcmeAccount, RouterSpec
-from core.model.routing import RouteError
+from core.model.router_messages import RouteError
+from core.model.router_settings import AcmeAccount, RouterSpec
 from core.model.spec import (
     ClusterSpec,
     ConfigSpec,

@@ -4,7 +4,7 @@ from fnmatch import fnmatchcase
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from core.model.router import AcmeSettings
+from core.model.router_settings import AcmeSettings
 
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 LETS_ENCRYPT_TERMS = "https://letsencrypt.org/repository/"

@@ -6,8 +6,8 @@ from functools import cached_property
 
 from core.errors import InvalidArgument
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
+from core.model.router_messages import RouteServer
 from core.model.routes import Route
-from core.model.routing import RouteServer
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import HTTPS, OFF, OPTIONS_SINCE, ROUTER_NAME, SINCE, routes_of, tls_of
 from core.settings.service import settings_of

@@ -6,7 +6,7 @@ from weakref import WeakKeyDictionary
 
 from core.codec import decode
 from core.model import Node, NodeState, Task
-from core.model.routing import RouteError, RouterAck, RouterTraffic
+from core.model.router_messages import RouteError, RouterAck, RouterTraffic
 from core.settings.routes import is_router
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.dispatcher.nodes import DIGEST, MAX_TEXT

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from core.codec import encode
 from core.model import Certificate, Node, NodeState, Router, Service, Task, TaskState
-from core.model.routing import RouteCertificate, RoutedService, RouterSettings
+from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings
 from core.settings.canary import share_of
 from core.settings.routes import is_router
 from manager.networks.change_log import Log

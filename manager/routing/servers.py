@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 
 from core.model import PortConfig, Service, Task
+from core.model.router_messages import RouteServer
 from core.model.routes import Route
-from core.model.routing import RouteServer
 from core.settings.service import settings_of
 from manager.queries.ingress_network import route_address
 from manager.queries.sidecars import may_serve

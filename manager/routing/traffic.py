@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model import Service
-from core.model.routing import RouterTraffic, RouteTraffic
+from core.model.router_messages import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import is_router
 from core.settings.service import settings_of

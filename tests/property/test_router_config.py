@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings, RouterState, RouteServer
 from core.model.routes import Route
-from core.model.routing import RouteCertificate, RoutedService, RouterSettings, RouterState, RouteServer
 from tests.support.servers.haproxy import PATH
 from worker.router import certificates, config, folder
 from worker.router.layout import layout_of

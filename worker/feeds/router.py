@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from core.codec import decode, encode
-from core.model.routing import (
+from core.model.router_messages import (
     RouteCertificate,
     RoutedService,
     RouterAck,

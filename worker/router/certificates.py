@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from core.model.routing import RouterState
+from core.model.router_messages import RouterState
 from core.settings.routes import is_wildcard, wildcard_of
 from worker.router.config import CERTIFICATE_LIST, CONFIG_FOLDER, MAX_COMMAND, joined
 from worker.router.layout import HOST, digest

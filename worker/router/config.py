@@ -6,7 +6,7 @@ The configuration is valid for HAProxy 2.6 to 3.2. Its paths are relative to the
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from core.model.routing import RouterSettings
+from core.model.router_messages import RouterSettings
 from core.settings.routes import CHALLENGE_PATH, H2C, HTTPS
 from worker.router.layout import Layout, Server, networks_of
 

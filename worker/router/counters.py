@@ -6,7 +6,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.model.routing import RouteTraffic
+from core.model.router_messages import RouteTraffic
 
 BACKEND = "BACKEND"
 """The name in the row of a backend itself."""

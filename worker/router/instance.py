@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from core.logs import logger
-from core.model.routing import RouteError, RouterState, RouteTraffic
+from core.model.router_messages import RouteError, RouterState, RouteTraffic
 from worker.router import certificates, config, folder, master
 from worker.router.certificates import Entry
 from worker.router.layout import Layout, layout_of

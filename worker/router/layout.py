@@ -24,8 +24,8 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
+from core.model.router_messages import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
 from core.model.routes import Route
-from core.model.routing import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
 from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
 from core.words import shortened
 

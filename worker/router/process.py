@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from core.model.routing import RouteTraffic
+from core.model.router_messages import RouteTraffic
 from core.words import shortened
 from worker.router import certificates, config, counters, folder
 from worker.router.counters import Row, TrafficKey

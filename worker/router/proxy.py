@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from core.logs import logger
-from core.model.routing import RouteError, RouterAck, RouterState, RouterTraffic
+from core.model.router_messages import RouteError, RouterAck, RouterState, RouterTraffic
 from worker.router import counters, folder, master
 from worker.router.counters import TrafficKey
 from worker.router.instance import Instance

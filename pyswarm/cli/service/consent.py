@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 import click
 
-from core.model.router import AcmeSettings
+from core.model.router_settings import AcmeSettings
 from core.settings.acme import describe_terms, directory_of, has_consent
 from core.settings.routes import AUTO, tls_of, valid_routes
 from pyswarm.client.connection import Client

@@ -12,7 +12,7 @@ from random import Random
 
 from core.docker.images import reference_of
 from core.model import ImageStatus, LocalVolume, NodeImages, NodeVolumes, TaskState, Volume, VolumeSpec
-from core.model.routing import RouterTraffic, RouteTraffic
+from core.model.router_messages import RouterTraffic, RouteTraffic
 from core.settings.volumes import HOMES
 from core.transport.batching import unbatch
 from manager.dispatcher import DispatcherServicer

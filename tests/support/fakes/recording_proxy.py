@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
-from core.model.routing import RouterAck, RouterState, RouterTraffic
+from core.model.router_messages import RouterAck, RouterState, RouterTraffic
 
 
 class RecordingProxy:

@@ -17,8 +17,7 @@ from aiohttp import web
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
-from core.model.routes import Route
-from core.model.routing import (
+from core.model.router_messages import (
     RouteCertificate,
     RoutedService,
     RouterAck,
@@ -27,6 +26,7 @@ from core.model.routing import (
     RouteServer,
     RouteTraffic,
 )
+from core.model.routes import Route
 from identity.certificates import to_pem
 from identity.keys import key_pem, new_key
 from tests.support.lab.routes import Response, curl_command, curl_response

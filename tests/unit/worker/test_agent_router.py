@@ -7,7 +7,7 @@ import pytest
 from core.codec import decode, dump, encode
 from core.errors import Unavailable
 from core.model import NetworkAck, NetworkUpdate
-from core.model.routing import RoutedService, RouterChange, RouterTraffic, RouteTraffic
+from core.model.router_messages import RoutedService, RouterChange, RouterTraffic, RouteTraffic
 from tests.support.fakes.recording_proxy import RecordingProxy
 from worker.network import NoNetworks
 

@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
-from core.model.router import AcmeAccount, AcmeSettings
+from core.model.router_settings import AcmeAccount, AcmeSettings
 from core.settings.acme import directory_of, has_consent
 from identity.keys import key_pem, new_key
 from manager.routing.certificates.acme.failure import Cause, Failure

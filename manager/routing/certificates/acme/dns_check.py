@@ -10,7 +10,7 @@ from urllib.parse import urljoin, urlsplit
 
 import aiohttp
 
-from core.model.router import AcmeSettings
+from core.model.router_settings import AcmeSettings
 from core.settings.acme import LETS_ENCRYPT, directory_of
 from core.settings.routes import CHALLENGE_PATH
 from core.text import printable

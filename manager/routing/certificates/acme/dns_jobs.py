@@ -30,7 +30,7 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from core.model.router import AcmeSettings
+from core.model.router_settings import AcmeSettings
 from core.text import printable
 from manager.queries.tasks import ended_by_itself, is_dead, is_wanted, iteration_of
 from manager.routing.certificates.acme.failure import Cause, Failure

@@ -13,7 +13,7 @@ from core.faults import keep_running
 from core.logs import logger
 from core.model import Certificate, Service
 from core.model.certificates import PendingOrder
-from core.model.router import AcmeSettings
+from core.model.router_settings import AcmeSettings
 from core.settings.acme import directory_of, has_consent, missing_setting, uses_dns_challenge
 from identity.keys import key_pem, load_key, new_key
 from manager.routing.certificates.acme.account import Account

@@ -12,7 +12,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import FailedPrecondition, Unavailable
 from core.model import ContainerStatus, TaskState, TaskStatus
-from core.model.routing import RouterTraffic, RouteTraffic
+from core.model.router_messages import RouterTraffic, RouteTraffic
 from manager.routing.traffic import TrafficTable
 from pyswarm.daemon.metrics.server import MetricsServer
 from pyswarm.daemon.node_api import InitRequest

@@ -6,7 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
-from core.model.routing import RouteError
+from core.model.router_messages import RouteError
 from core.model.traffic import NO_REPORTS, RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import route_labels
 from manager.diagnosis import Code, Finding, RouteCheck, Severity

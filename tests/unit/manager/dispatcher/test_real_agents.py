@@ -25,7 +25,7 @@ from core.model import (
     Task,
     TaskState,
 )
-from core.model.routing import RouteError, RouterProxy
+from core.model.router_messages import RouteError, RouterProxy
 from core.timing import AgentTiming
 from manager.networks import acks
 from manager.networks.ingress_state import IngressTable

@@ -19,8 +19,8 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.model.router_messages import RouterAck, RouterChange, RouterState, RouteServer
 from core.model.routes import Route
-from core.model.routing import RouterAck, RouterChange, RouterState, RouteServer
 from core.model.status import CanaryStatus
 from manager.dispatcher.feed import Feed
 from manager.networks import change_log

@@ -6,7 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus
-from core.model.routing import RouterTraffic, RouteTraffic
+from core.model.router_messages import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus
 from core.settings.routes import ROUTER_RUNTIME
 from manager.routing.traffic import ServiceTraffic, TrafficTable

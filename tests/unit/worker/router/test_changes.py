@@ -16,8 +16,8 @@ import uvloop
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from core.clock import SECOND
+from core.model.router_messages import RouteCertificate, RouterState
 from core.model.routes import Route
-from core.model.routing import RouteCertificate, RouterState
 from identity.keys import key_pem, new_key
 from tests.support.ports import free_port
 from tests.support.servers.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service

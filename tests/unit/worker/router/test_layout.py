@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from core.model.router_messages import RoutedService, RouterState, RouteServer
 from core.model.routes import Route
-from core.model.routing import RoutedService, RouterState, RouteServer
 from worker.router import config
 from worker.router.layout import Layout, layout_of, task_of
 

@@ -22,7 +22,6 @@ ALLOWED = {
     "manager/scheduler/advice.py": _STORED,
     "manager/storage/volumes/problems.py": _STORED,
     "pyswarm/cli/cluster/swarm.py": "Docker's `info` has only texts for the progress of a join",
-    "pyswarm/client/compose/repeats.py": _LAYOUT,
     "pyswarm/client/deployment/build_or_pull.py": _FOREIGN,
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
     "pyswarm/client/errors.py": _LAYOUT,

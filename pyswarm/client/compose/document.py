@@ -63,6 +63,19 @@ class StackError(InvalidArgument):
         super().__init__(": ".join(filter(None, (place and str(place), key, message))))
 
 
+class KeyWarning(str):
+    """The text of a warning about the key at `path`, with its parts. `path` is empty if it is not known."""
+
+    place: Place
+    path: str
+    text: str
+
+    def __new__(cls, place: Place, path: str, text: str) -> "KeyWarning":
+        self = super().__new__(cls, ": ".join(filter(None, (str(place), path, text))))
+        self.place, self.path, self.text = place, path, text
+        return self
+
+
 class Table(dict[str, Any]):
     """A mapping with the place of each key."""
 

@@ -83,9 +83,10 @@ def endless_retries(service: Section) -> Iterator[str]:
     labels = family_labels(service, CRON)
     is_limited = TIMEOUT in labels or labels.get(OVERLAP) == "replace"
     if labels and not is_limited and "restart_policy" not in service.section("deploy"):
-        yield (
-            f"{service.table.place_of('restart')}: {service.path}.restart: a failing run is retried without end, and "
-            "later runs are skipped: remove this key, write on-failure:3, or give the schedule a timeout\n"
+        yield service.warning(
+            "restart",
+            "a failing run is retried without end, and later runs are skipped: remove this key, write on-failure:3, "
+            "or give the schedule a timeout\n",
         )
 
 

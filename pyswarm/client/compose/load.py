@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from pyswarm.client.compose.document import Place, Table
+from pyswarm.client.compose.document import KeyWarning, Place, Table
 from pyswarm.client.compose.environment import Resolver
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.project import Source, find_project
@@ -170,4 +170,6 @@ def _remove_unused_without_data(stack: Stack) -> Iterator[str]:
                 "environment" in item and item["environment"] not in variables
             ):
                 del definitions[name]
-                yield f"{item.place}: {section}.{name}: ignored, because its data is missing and no service uses it"
+                yield KeyWarning(
+                    item.place, f"{section}.{name}", "ignored, because its data is missing and no service uses it"
+                )

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from core.errors import InvalidArgument
-from pyswarm.client.compose.document import Items, Place, StackError, Table, text_of
+from pyswarm.client.compose.document import Items, KeyWarning, Place, StackError, Table, text_of
 from pyswarm.client.compose.families import long_form
 from pyswarm.client.compose.readings import Readings
 from pyswarm.client.compose.shell_words import words_of
@@ -172,7 +172,9 @@ def _port(key: str, readings: Readings, value: Any, place: Place) -> list[Table]
     if len(ports) > 1 and ports[0]["target"] == ports[1]["target"]:
         # The cluster has one port for all replicas, so each port that Compose might choose must work.
         readings.warnings.append(
-            f"{place}: {key}: all ports of the range are published, as by `docker stack`; Compose would choose one"
+            KeyWarning(
+                place, key, "all ports of the range are published, as by `docker stack`; Compose would choose one"
+            )
         )
     return ports
 
@@ -212,7 +214,9 @@ def _volume(key: str, readings: Readings, value: Any, place: Place) -> list[Tabl
             del volume[kind]
         elif not readings.like_docker:
             del volume[kind]
-            readings.warnings.append(f"{place}: {key}: the {kind} options are ignored, because the type is another")
+            readings.warnings.append(
+                KeyWarning(place, key, f"the {kind} options are ignored, because the type is another")
+            )
     return [volume]
 
 
@@ -239,10 +243,8 @@ def _short_volume(key: str, readings: Readings, text: str, place: Place) -> Tabl
         elif option.strip().lower() in _RESTRICTIONS:
             raise InvalidArgument(f"invalid option {option!r} in {text!r}: the only option that limits access is ro")
         elif option not in _ONLY_ON_MACOS:
-            readings.warnings.append(
-                f"{place}: {key}: the option {option} is ignored, because services support only ro, rw, nocopy, z, Z "
-                "and the propagation modes: remove it"
-            )
+            reason = "services support only ro, rw, nocopy, z, Z and the propagation modes: remove it"
+            readings.warnings.append(KeyWarning(place, key, f"the option {option} is ignored, because {reason}"))
     return volume
 
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeVar
 
-from pyswarm.client.compose.document import Place, Table, text_of
+from pyswarm.client.compose.document import KeyWarning, Place, Table, text_of
 
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ class Readings:
         file = "the file" if place.file == self.file else self.file
         both = f"`docker stack` {difference.docker}, but Compose {difference.compose}"
         reason = f'read as by {chosen}, because {file} {has} `version: "3..."`'
-        self.warnings.append(": ".join(filter(None, (str(place), key, f"{both}; {reason}"))))
+        self.warnings.append(KeyWarning(place, key, f"{both}; {reason}"))
 
 
 def is_for_docker(document: Table) -> bool:

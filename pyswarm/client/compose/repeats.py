@@ -3,19 +3,22 @@
 import re
 from collections.abc import Iterable, Iterator
 
-_WARNING = re.compile(r"(?P<place>.+?:[0-9]+): (?:services|networks|volumes|secrets|configs)\.(?P<rest>\S+: .*)", re.S)
+from pyswarm.client.compose.document import KeyWarning, Place
+
+_IN_OBJECT = re.compile(r"(?:services|networks|volumes|secrets|configs)\.[^.]+\.?(.*)")
+"""Matches the path of a key in a service or another object. The group is the part after the object's name."""
 
 
 def once_each(warnings: Iterable[str]) -> Iterator[str]:
     """Yield the first of the warnings that say the same of the same key, with the places of the others."""
-    groups: dict[object, tuple[str, dict[str, None]]] = {}
-    for warning in map(str.rstrip, warnings):
-        match = _WARNING.fullmatch(warning)
-        path, _, text = match["rest"].partition(": ") if match else ("", "", warning)
-        key = re.sub(r"\[[0-9]+\]", "", path).partition(".")[2]
-        groups.setdefault((key, text), (warning, {}))[1][match["place"] if match else ""] = None
-    for warning, (first, *others) in groups.values():
-        file = first.rpartition(":")[0]
-        places = ", ".join(place.replace(f"{file}:", "line ", 1) for place in others)
-        line, newline, rest = warning.partition("\n")
-        yield f"{line} (also in {places}){newline}{rest}" if others else warning
+    groups: dict[object, tuple[str, list[Place]]] = {}
+    for warning in warnings:
+        shown = warning.rstrip()
+        if isinstance(warning, KeyWarning) and (key := _IN_OBJECT.fullmatch(re.sub(r"\[[0-9]+\]", "", warning.path))):
+            groups.setdefault((key[1], warning.text.rstrip()), (shown, []))[1].append(warning.place)
+        else:
+            groups.setdefault(shown, (shown, []))
+    for shown, places in groups.values():
+        others = [f"line {at.line}" if at.file == places[0].file else str(at) for at in dict.fromkeys(places)][1:]
+        line, newline, rest = shown.partition("\n")
+        yield f"{line} (also in {', '.join(others)}){newline}{rest}" if others else shown

@@ -49,7 +49,7 @@ def run_options(service: Section, stack: Stack) -> Converted:
                 place = service.table.place_of(key)
                 if not stack.sources[place.file].readings.like_docker:
                     service.fail(key, error.message)
-                found.warnings.append(f"{place}: {service.path}.{key}: a value is ignored: {error.message}\n")
+                found.warnings.append(service.warning(key, f"a value is ignored: {error.message}\n"))
         if items:
             found.options[option.field] = items if isinstance(value, list) else items[0]
     return found

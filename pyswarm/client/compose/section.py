@@ -7,7 +7,7 @@ from typing import NoReturn, TypeVar
 from core.errors import InvalidArgument
 from core.host_addresses import parse_host_address
 from core.units import parse_cpus, parse_duration, parse_size
-from pyswarm.client.compose.document import Items, StackError, Table, text_of
+from pyswarm.client.compose.document import Items, KeyWarning, StackError, Table, text_of
 
 _TRUE, _FALSE = ("y", "yes", "true", "on"), ("n", "no", "false", "off")
 
@@ -85,7 +85,7 @@ class Section:
 
     def warning(self, key: str, message: str) -> str:
         """Return the message with the place and path of `key`, like an error."""
-        return f"{self.table.place_of(key)}: {f'{self.path}.{key}' if key else self.path}: {message}"
+        return KeyWarning(self.table.place_of(key), f"{self.path}.{key}" if key else self.path, message)
 
     def fail(self, key: str, message: str) -> NoReturn:
         """Raise StackError for the value of `key`."""

@@ -1,9 +1,10 @@
 """The order in which a stack's services start, from the key `depends_on`."""
 
 from collections.abc import Collection, Iterator, Mapping
+from functools import partial
 from graphlib import CycleError, TopologicalSorter
 
-from pyswarm.client.compose.document import StackError, Table
+from pyswarm.client.compose.document import KeyWarning, StackError, Table
 from pyswarm.client.compose.names import service_name, undefined
 from pyswarm.client.compose.section import Section
 from pyswarm.common import api
@@ -42,9 +43,13 @@ def settle_dependencies(
         section = Section(service, f"services.{name}").section(_KEY)
         for other, item in list(section.table.items()):
             place, dependency = section.table.place_of(other), section.section(other)
-            start = f"{place}: {dependency.path}"
+            warning = partial(KeyWarning, place, dependency.path)
             if dependency.flag("restart"):
-                yield f"{start}.restart: ignored, because the services restart independently: remove the key"
+                yield KeyWarning(
+                    place,
+                    f"{dependency.path}.restart",
+                    "ignored, because the services restart independently: remove the key",
+                )
             if other in services:
                 section.table[other] = item = item.without()
                 item.put("condition", item.get("condition", _STARTED), item.place_of("condition"))
@@ -53,9 +58,9 @@ def settle_dependencies(
             if dependency.flag("required") is False:
                 continue
             if other in defined:
-                yield f"{start}: ignored, because service {other} belongs to a profile that was not chosen"
+                yield warning(f"ignored, because service {other} belongs to a profile that was not chosen")
             elif place.file in like_docker:
-                yield f"{start}: ignored as by `docker stack`, because there is no such service; Compose refuses this"
+                yield warning("ignored as by `docker stack`, because there is no such service; Compose refuses this")
             else:
                 raise StackError(place, section.path, undefined(other, "services", defined))
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from core.settings.cron import CRON as CRON_LABEL
 from core.settings.cron import OVERLAP, SWARM_CRONJOB, TIMEZONE
+from pyswarm.client.compose.document import KeyWarning
 from pyswarm.client.compose.families import family_labels
 from pyswarm.client.compose.section import Section
 from pyswarm.client.inputs.families import CRON
@@ -25,9 +26,8 @@ def cronjob_advice(service: Section) -> Iterator[str]:
     mode = "global-job" if service.section("deploy").text("mode") == "global" else "replicated-job"
     replicas = written.text(f"{SWARM_CRONJOB}replicas")
     lines = [
-        f"{written.table.place_of(_SCHEDULE)}: {service.path}: only the tool swarm-cronjob reads the labels "
-        f"{SWARM_CRONJOB}*. To let pyswarm run the job, remove the service, and deploy it with these settings in place "
-        "of those labels and of `replicas: 0`:",
+        f"only the tool swarm-cronjob reads the labels {SWARM_CRONJOB}*. To let pyswarm run the job, remove the "
+        "service, and deploy it with these settings in place of those labels and of `replicas: 0`:",
         "    deploy:",
         f"      mode: {mode}",
         *([f"      replicas: {replicas}"] if replicas and mode == "replicated-job" else []),
@@ -36,4 +36,4 @@ def cronjob_advice(service: Section) -> Iterator[str]:
         f"        {OVERLAP}: {'skip' if skips else 'replace'}",
         f"        {TIMEZONE}: UTC  # or the TZ of swarm-cronjob",
     ]
-    yield "\n".join(lines) + "\n"
+    yield KeyWarning(written.table.place_of(_SCHEDULE), service.path, "\n".join(lines) + "\n")

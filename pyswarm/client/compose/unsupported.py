@@ -1,10 +1,11 @@
 """Finds unsupported keys in a stack. docs/reference/compose.md is generated from the tables in this module."""
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 from core.settings.volumes import own_labels
 from pyswarm.client.compose.differences import differences
-from pyswarm.client.compose.document import StackError, Table
+from pyswarm.client.compose.document import KeyWarning, StackError, Table
 from pyswarm.client.compose.families import endless_retries, mistaken_keys
 from pyswarm.client.compose.fixed_addresses import ignored_addresses, subnets_in_use
 from pyswarm.client.compose.implied_mounts import OF_CONTAINER, is_main_of
@@ -151,22 +152,20 @@ def _ignored_sharing(service: Section, stack: Stack, name: str) -> Iterator[str]
         elif not namespace_owner(service, option.name, stack.services):
             reason = f"other containers may be on other nodes; write service:NAME or {option.example}"
             yield _ignored(service, option.name, reason)
-    start = f"{service.table.place_of('volumes_from')}: {service.path}.volumes_from"
+    warning = partial(service.warning, "volumes_from")
     for text in service.texts("volumes_from"):
         if text.startswith(OF_CONTAINER):
-            yield f"{start}: {text!r} is ignored, because that container may be on another node: name its volumes\n"
+            yield warning(f"{text!r} is ignored, because that container may be on another node: name its volumes\n")
         elif not is_main_of(stack, name, text.partition(":")[0]):
-            yield f"{start}: shares only the named volumes and paths in the `volumes` of {text.partition(':')[0]}\n"
+            yield warning(f"shares only the named volumes and paths in the `volumes` of {text.partition(':')[0]}\n")
 
 
 def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
     for owner in (Section(service, path), Section(service, path).section("deploy")):
         labels = owner.section("labels")
         for key in own_labels(owner.mapping("labels")):
-            yield (
-                f"{labels.table.place_of(key)}: {labels.path}: {key} has no effect here: move it to the labels of the "
-                "volume in the section `volumes`\n"
-            )
+            text = f"{key} has no effect here: move it to the labels of the volume in the section `volumes`\n"
+            yield KeyWarning(labels.table.place_of(key), labels.path, text)
     for volume in Section(service, path).sections("volumes"):
         bind, settings = volume.section("bind"), volume.section("volume")
         if bind.text("recursive") == "writable":
@@ -176,7 +175,4 @@ def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
                 yield _ignored(settings, key, "the volume has no name")
     for host in service.get("extra_hosts") or ():
         if host and ":" not in host:
-            yield (
-                f"{service.places['extra_hosts']}: {path}.extra_hosts: {host!r} is ignored: write it like "
-                "name:192.0.2.1\n"
-            )
+            yield Section(service, path).warning("extra_hosts", f"{host!r} is ignored: write it like name:192.0.2.1\n")

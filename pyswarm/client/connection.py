@@ -322,6 +322,11 @@ def files_path(noun: str) -> ApiPath[list[api.Secret]]:
     return ApiPath(f"/{noun}s")
 
 
+def running_tasks_path(target: str) -> ApiPath[list[api.TaskName]]:
+    """Return the path that lists the running tasks of a service, or the one task that `target` names."""
+    return ApiPath(path_to("/pyswarm/port-forward", target))
+
+
 def _how_to_start(socket_path: str) -> str:
     remote = "To use another machine, add `-H ssh://USER@HOST`, or see `pyswarm context`."
     if sys.platform != "linux":

@@ -5,7 +5,7 @@ from typing import Literal, overload
 
 from core.settings.labels import STACK
 from core.settings.sidecars import SIDECAR_OF
-from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
@@ -59,11 +59,6 @@ def objects_of(client: Client, collection: Literal["configs"], stack: str) -> li
 def objects_of(client: Client, collection: Supporting, stack: str) -> Sequence[api.Secret | api.Network]: ...
 def objects_of(client: Client, collection: str, stack: str) -> object:
     return client.get(f"/{collection}", {"filters": filters_for(stack)})
-
-
-def running_tasks_path(target: str) -> ApiPath[list[api.TaskName]]:
-    """Return the path that lists the running tasks of a service, or the one task that `target` names."""
-    return ApiPath(path_to("/pyswarm/port-forward", target))
 
 
 def services_of(client: Client, stack: str) -> list[api.Service]:

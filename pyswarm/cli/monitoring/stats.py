@@ -16,10 +16,9 @@ from pyswarm.cli.output.printing import Listing
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
-from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.connection import ApiPath, Client, running_tasks_path
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import natural_sort_key, short_id
-from pyswarm.client.lookups import running_tasks_path
 from pyswarm.client.texts.traffic import error_text, latency_text
 from pyswarm.common import api
 

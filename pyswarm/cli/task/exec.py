@@ -11,9 +11,8 @@ from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import ENV, ENV_FILE
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
-from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to, running_tasks_path
 from pyswarm.client.errors import unless_not_found
-from pyswarm.client.lookups import running_tasks_path
 from pyswarm.common import api
 
 _SHELL = ("sh", "-c", "if command -v bash >/dev/null; then exec bash; fi; exec sh")

@@ -17,8 +17,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed
-from pyswarm.client.connection import Client, Duplex
-from pyswarm.client.lookups import running_tasks_path
+from pyswarm.client.connection import Client, Duplex, running_tasks_path
 
 _CHUNK = 65536
 _BACKLOG = 128

@@ -4,7 +4,6 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import Any
 from urllib.parse import parse_qs, quote, urlencode
 
 from aiohttp import web
@@ -17,6 +16,7 @@ from pyswarm.daemon.node_api import ATTACHMENT_LABEL, DNS_LABEL, Attached, Attac
 from pyswarm.daemon.proxy.engine_networks import find_engine_network
 from pyswarm.daemon.proxy.swarm_objects import refuse_unknown_network
 from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json
 from worker.engine_calls.compatibility import number
 from worker.executor.docker.config import SEVERAL_NETWORKS_API, endpoint_config
 from worker.executor.labels import TASK_LABEL
@@ -25,8 +25,6 @@ from worker.network.engine import LABEL
 _ENGINE_MODES = ("", "default", "bridge", "host", "none", "nat")
 """The values of NetworkMode for the engine's built-in networks."""
 _JSON = [("Content-Type", "application/json")]
-
-Json = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)

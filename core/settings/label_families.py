@@ -40,7 +40,7 @@ class InvalidLabel(InvalidArgument):
 
 class Setting(NamedTuple):
     label: str
-    parse: Callable[[str], Any]
+    parse: Callable[[str], object]
     """Raises InvalidArgument."""
     form: str
     """The name of the value in a command's help, such as `duration`. It is empty for a switch."""
@@ -141,6 +141,9 @@ class Family(Generic[D]):
 
     def _error(self, label: str, problem: str, example: str = "") -> InvalidArgument:
         return InvalidLabel(label, problem, example)
+
+
+AnyFamily = Family[Any]
 
 
 def invalid(what: str, text: str, advice: str) -> InvalidArgument:

@@ -15,7 +15,7 @@ _UNCHECKED = (
 )
 
 
-def data_path_warnings(read_membership: Callable[[], api.SwarmInfo]) -> list[str]:
+def data_path_warnings(read_membership: Callable[[], api.SwarmInfo | None]) -> list[str]:
     """Return the warnings for the user. `read_membership` returns the field Swarm of the node's GET /info."""
     end = time.monotonic() + _TIMEOUT
     while found := (read_membership() or {}).get("DataPath"):

@@ -11,7 +11,7 @@ from core.units import format_size
 from pyswarm.cli.image.show import image_path, images_argument
 from pyswarm.cli.output.printing import confirm, print_text
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.parsing.commands import command, for_each
+from pyswarm.cli.parsing.commands import Completions, command, for_each
 from pyswarm.cli.parsing.options import COUNT, POSITIVE_DURATION
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import fail_if
@@ -26,7 +26,7 @@ _WHEN_FREED = (
 )
 
 
-def _complete_local(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+def _complete_local(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
     try:
         names = Docker(os.environ).run("image", "ls", "--format={{.Repository}}:{{.Tag}}", timeout=2).split()
     except PyswarmError:

@@ -3,7 +3,7 @@
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import click
 
@@ -103,7 +103,7 @@ async def _findings(
     from pyswarm.tools.check.machine import container_finding, encryption_findings, quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
 
-    info = {} if engine is None else await engine_info(engine)
+    info = cast("api.Info", {} if engine is None else await engine_info(engine))
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
     peer = parse_host_port(remote, manager_port) if remote else None
     vxlan = Port("UDP", data_path_port or udp_port)

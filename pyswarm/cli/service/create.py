@@ -28,6 +28,7 @@ from pyswarm.client.deployment.service_calls import check_known_fields, check_se
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.registry_auth import headers_to_store
+from pyswarm.client.stopping import mode_of
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
@@ -102,7 +103,7 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: F
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):
         print_once(text)
     click.echo(created["ID"])
-    follow_change(client, {**created, "Spec": spec}, created["ID"], given["detach"], given["quiet"])
+    follow_change(client, {"ID": created["ID"], "Spec": spec}, created["ID"], given["detach"], given["quiet"])
 
 
 def _follow_main(client: Client, spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
@@ -111,7 +112,8 @@ def _follow_main(client: Client, spec: api.ServiceSpec, given: dict[str, FlagVal
         check_scalable(spec, given["replicas"])
     main = unless_not_found(lambda: client.get(path_to("/services", main_of(spec))))
     if main and given["mode"] is None:
-        spec["Mode"] = {kind: {} for kind in main["Spec"]["Mode"]}
+        spec["Mode"] = {}
+        spec["Mode"][mode_of(main["Spec"]["Mode"])] = {}
 
 
 def service_spec(name: str, image: str, arguments: Sequence[str], given: dict[str, FlagValue]) -> api.ServiceSpec:

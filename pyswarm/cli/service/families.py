@@ -1,11 +1,12 @@
 """The flags for canary updates, cron jobs, autoscaling and sidecars."""
 
+from collections.abc import Callable
 from functools import partial
 
 import click
 
 from core.settings.autoscale import valid_autoscale
-from core.settings.label_families import Family, InvalidLabel, Setting, label_text
+from core.settings.label_families import AnyFamily, InvalidLabel, Setting, label_text
 from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed, Switch
@@ -23,7 +24,7 @@ def family_flags(command: F) -> F:
     rows = [(family, row) for family in FAMILIES for row in family.settings.values() if row is not _MAIN]
     rows.sort(key=lambda item: not item[1].form)
     for family, row in reversed(rows):
-        command = click.option(f"--{row.flag}", **_attributes(family, row))(command)
+        command = _option(family, row)(command)
     return command
 
 
@@ -67,16 +68,17 @@ def check_scalable(spec: api.ServiceSpec, count: int) -> None:
         )
 
 
-def _attributes(family: Family[FlagValue], row: Setting) -> dict[str, FlagValue]:
+def _option(family: AnyFamily, row: Setting) -> Callable[[F], F]:
+    name = f"--{row.flag}"
     if not row.form:
-        return {"cls": Switch, "help": row.help}
+        return click.option(name, cls=Switch, help=row.help)
     text = f"{row.help.removesuffix('.')} (default {row.default})." if row.default else row.help
     if family is CANARY:
-        return {"type": Parsed(row.form, partial(family.checked_text, row.label)), "help": text}
-    return {"metavar": row.form, "help": text}
+        return click.option(name, type=Parsed(row.form, partial(family.checked_text, row.label)), help=text)
+    return click.option(name, metavar=row.form, help=text)
 
 
-def _check(labels: dict[str, str], family: Family[FlagValue], flags: dict[str, str]) -> None:
+def _check(labels: dict[str, str], family: AnyFamily, flags: dict[str, str]) -> None:
     try:
         family.read(labels)
     except InvalidLabel as error:

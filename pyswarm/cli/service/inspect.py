@@ -225,8 +225,8 @@ def _resources(resources: api.Requirements | None) -> Iterator[str]:
     if resources is None:
         return
     yield "Resources:"
-    for section in ("Reservations", "Limits"):
-        given = resources.get(section) or {}
+    sections = {"Reservations": resources.get("Reservations") or {}, "Limits": resources.get("Limits") or {}}
+    for section, given in sections.items():
         if any(given.get(field) for field in ("NanoCPUs", "MemoryBytes", "Pids")):
             yield f" {section}:"
         if given.get("NanoCPUs"):

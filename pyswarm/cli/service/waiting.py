@@ -10,7 +10,9 @@ from pyswarm.client.workloads import is_cron_job
 from pyswarm.common import api
 
 
-def follow_change(client: Client, service: api.Service, reference: str, detach: bool, quiet: bool = False) -> None:
+def follow_change(
+    client: Client, service: api.ChangedService, reference: str, detach: bool, quiet: bool = False
+) -> None:
     """Wait for a service that the user has changed. With `detach`, only print its schedule and volume problems."""
     if detach:
         print_problems_of(client, [service])

@@ -25,7 +25,7 @@ from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
 from pyswarm.common import api
 
-_BACKUP_RESULTS = {
+_BACKUP_RESULTS: dict[str, str] = {
     BackupState.UNREADABLE: "has a new snapshot, but it does not count as a backup",
     BackupState.UNCHECKED: "is backed up, but no other node has checked that it can read the backup",
 }

@@ -15,14 +15,14 @@ from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api
 
 
-def problems_of(client: Client, service: api.Service) -> list[str]:
+def problems_of(client: Client, service: api.ChangedService) -> list[str]:
     """Return what is wrong with the volumes of a service."""
     if not named_volumes(service["Spec"]):
         return []
     return _texts(client, f"/pyswarm/services/{service['ID']}/volumes", "Problems")
 
 
-def print_problems_of(client: Client, services: Iterable[api.Service]) -> None:
+def print_problems_of(client: Client, services: Iterable[api.ChangedService]) -> None:
     print_warnings(dict.fromkeys(problem for service in services for problem in problems_of(client, service)))
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from core.settings.cron import OVERLAP, TIMEOUT
-from core.settings.label_families import Family, InvalidLabel
+from core.settings.label_families import AnyFamily, InvalidLabel
 from pyswarm.client.compose.document import Place, Table, text_of
 from pyswarm.client.compose.section import Section
 from pyswarm.client.inputs.families import CANARY, CRON
@@ -16,7 +16,7 @@ OUTSIDE_DEPLOY = "it belongs to the service, outside `deploy`"
 _NEXT_SETTING = re.compile(r"\s+(?=[\w-]+=)")
 
 
-def long_form(family: Family[Any], value: Any, place: Place) -> Table:
+def long_form(family: AnyFamily, value: Any, place: Place) -> Table:
     """Convert a short form such as `2-10 cpu=70%` to a mapping. Raises InvalidArgument."""
     if isinstance(value, Table):
         return value
@@ -31,7 +31,7 @@ def long_form(family: Family[Any], value: Any, place: Place) -> Table:
     return table
 
 
-def family_labels(service: Section, family: Family[Any]) -> dict[str, str]:
+def family_labels(service: Section, family: AnyFamily) -> dict[str, str]:
     """Return the service's labels of one family, from `deploy.labels` and the family's key. Raises StackError."""
     if family is CANARY:
         return _canary_labels(service)
@@ -51,7 +51,7 @@ def family_labels(service: Section, family: Family[Any]) -> dict[str, str]:
     return labels
 
 
-def mistaken_keys(service: Section, family: Family[Any]) -> Iterator[tuple[Section, str, str]]:
+def mistaken_keys(service: Section, family: AnyFamily) -> Iterator[tuple[Section, str, str]]:
     """Yield each key or label that probably stands for the family's key: its section, its name and the reason.
 
     The schema accepts any key that begins with `x-`.
@@ -69,7 +69,7 @@ def mistaken_keys(service: Section, family: Family[Any]) -> Iterator[tuple[Secti
         yield service.section("labels"), label, "it belongs under `deploy.labels`"
 
 
-def lost_settings(family: Family[Any], current: Mapping[str, str], desired: Mapping[str, str]) -> str:
+def lost_settings(family: AnyFamily, current: Mapping[str, str], desired: Mapping[str, str]) -> str:
     """Return what a service loses of the family if the labels `desired` replace `current`; else an empty string."""
     if family is CANARY:
         return "the canary settings" if family.valid(current) and not family.valid(desired) else ""
@@ -111,7 +111,7 @@ def _canary_labels(service: Section) -> dict[str, str]:
     return labels
 
 
-def _text(settings: Section, key: str, family: Family[Any]) -> str:
+def _text(settings: Section, key: str, family: AnyFamily) -> str:
     if key not in family.settings:
         similar = get_close_matches(key.lower(), family.settings, 1)
         advice = f"did you mean {similar[0]}?" if similar else f"valid keys: {', '.join(family.settings)}"
@@ -126,5 +126,5 @@ def _text(settings: Section, key: str, family: Family[Any]) -> str:
     return text_of(value)
 
 
-def _advice(family: Family[Any]) -> str:
+def _advice(family: AnyFamily) -> str:
     return f"write it like {family.key}: {family.key_example}"

@@ -29,7 +29,7 @@ class Wait(Protocol):
     def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report: ...
 
 
-def wait_until_converged(client: Client, before: api.Service | None, reference: str, reporter: Reporter) -> None:
+def wait_until_converged(client: Client, before: api.ChangedService | None, reference: str, reporter: Reporter) -> None:
     """Wait until all tasks have the current spec and run stably. For a job, wait until it is done.
 
     `before` is the service before the change. An interrupt stops the wait, not the update. Raises OperationFailed
@@ -43,7 +43,7 @@ def wait_until_converged(client: Client, before: api.Service | None, reference: 
 
     retried = partial(across_restarts, advice=_hint(reference), warn=reporter.warn)
 
-    def read(name: str) -> api.Finding:
+    def read(name: str) -> api.Service | None:
         return retried(lambda: unless_not_found(lambda: client.get(path_to("/services", name))))
 
     service: api.Service = retried(lambda: client.get(path_to("/services", reference)))

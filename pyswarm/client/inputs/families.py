@@ -1,11 +1,9 @@
 """The families of labels that have flags and a compose key."""
 
-from typing import Any
-
 from core.settings import autoscale, canary, cron, sidecars
-from core.settings.label_families import Family
+from core.settings.label_families import AnyFamily
 
 CANARY, CRON, AUTOSCALE, SIDECAR = canary.FAMILY, cron.FAMILY, autoscale.FAMILY, sidecars.FAMILY
-WORKLOADS: tuple[Family[Any], ...] = (CRON, AUTOSCALE, SIDECAR)
+WORKLOADS: tuple[AnyFamily, ...] = (CRON, AUTOSCALE, SIDECAR)
 """Their compose keys have a short form, and their errors are `InvalidLabel`."""
 FAMILIES = (CANARY, *WORKLOADS)

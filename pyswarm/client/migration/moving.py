@@ -320,8 +320,12 @@ class _Handover:
     def _swarm_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[api.SwarmContainer]]:
         """Return Swarm's containers, as pyswarm's nodes see them. The keys are Swarm's ids of the nodes."""
         paths = {swarm_id: swarm_containers_path(node) for swarm_id, node in self._nodes.items() if is_ready(node)}
+
+        def read(node_id: str) -> list[api.SwarmContainer]:
+            return self._own.get(paths[node_id])
+
         with ThreadPoolExecutor(_NODES_AT_ONCE) as threads:
-            return dict(zip(paths, threads.map(lambda path: self._own.get(path), paths.values()), strict=True))
+            return dict(zip(paths, threads.map(read, paths), strict=True))
 
     def _evicted_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[api.SwarmContainer]]:
         """Return the running containers of tasks that pyswarm's managers have rejected."""

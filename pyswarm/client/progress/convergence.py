@@ -25,7 +25,7 @@ class Convergence:
     """
 
     reference: str
-    before: api.Service | None = None
+    before: api.ChangedService | None = None
     is_stable: bool = False
     """Whether the monitoring period is known to be over."""
     _rollback_cause: str = field(default="", init=False)

@@ -106,6 +106,14 @@ class Service(Meta, Workload):
     Blocked: NotRequired[str]
 
 
+class ChangedService(TypedDict):
+    """The part of a service that a command has after it has created the service, or before it has updated it."""
+
+    ID: str
+    Spec: ServiceSpec
+    UpdateStatus: NotRequired[UpdateStatus]
+
+
 class ContainerStatus(TypedDict, total=False):
     ContainerID: str
     PID: int

@@ -56,7 +56,7 @@ def show_router(view: View) -> api.Router:
     account = router.acme_account
     return {
         **show_meta(router.id, router.meta),
-        "Spec": {**_shown(router.spec, _SETTINGS), "ACME": {**_shown(router.spec.acme, _ACME)}},
+        "Spec": _shown(router.spec, _SETTINGS) | {"ACME": _shown(router.spec.acme, _ACME)},
         "ServiceID": service.id if service is not None else "",
         "Replicas": service.spec.replicas if service is not None else 0,
         "DefaultImage": {"Reference": router.default_image, "HAProxy": build_of(image).version} if image else None,
@@ -81,7 +81,7 @@ def _changed(settings: S, names: Mapping[str, str], fields: Fields) -> S:
     return replace(settings, **values)
 
 
-def _shown(settings: object, names: Mapping[str, str]) -> dict[Any, Any]:
+def _shown(settings: object, names: Mapping[str, str]) -> Any:
     """Return the settings under the table's keys. mypy cannot compare these with the shapes, so a test does."""
     values = {key: getattr(settings, name) for key, name in names.items()}
     return {key: list(value) if isinstance(value, tuple) else value for key, value in values.items()}

@@ -57,7 +57,7 @@ def service_buttons(service: api.Service) -> View:
 def _count_buttons(service: api.Service) -> list[View]:
     """Return the buttons that decide how many tasks run."""
     if cron := service.get("Cron"):
-        pause = {"name": "resume", "text": "Resume"} if cron["Paused"] else {"name": "pause", "text": "Pause"}
+        pause: View = {"name": "resume", "text": "Resume"} if cron["Paused"] else {"name": "pause", "text": "Pause"}
         return [{"name": "run", "text": "Run now"}, pause]
     replicas = (service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 1)
     if "Autoscale" in service and replicas:
@@ -71,7 +71,7 @@ def node_buttons(node: api.Node, has_volumes: bool = False) -> View:
     drain: View = {"name": "drain", "text": "Drain"}
     if has_volumes:
         drain["field"] = {"label": "Move its volumes to other nodes", "value": "", "kind": "checkbox"}
-    button = drain if node["Spec"]["Availability"] == "active" else {"name": "activate", "text": "Activate"}
+    button: View = drain if node["Spec"]["Availability"] == "active" else {"name": "activate", "text": "Activate"}
     return _with_target("nodes", node_name({node["ID"]: node}, node["ID"]), node, [button])
 
 

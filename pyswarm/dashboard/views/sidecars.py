@@ -4,7 +4,7 @@ from pyswarm.client.formatting import seconds_of
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
-from pyswarm.dashboard.views.parts import View, cell, facts, link
+from pyswarm.dashboard.views.parts import Cell, View, cell, facts, link
 from pyswarm.dashboard.views.tasks import name_of
 
 
@@ -38,5 +38,5 @@ def _link(name: str) -> View:
     return cell(name, to=link("service", name))
 
 
-def _items(cells: list[View]) -> View:
+def _items(cells: list[View]) -> Cell:
     return {"items": cells} if cells else ""

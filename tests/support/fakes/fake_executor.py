@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from core.model import ContainerStatus, LogLine, LogOptions, NodeDescription, Platform, Resources, Task
-from worker.executor.machine import Observed
+from worker.executor import Observed  # daemons of version 0.3.0 load this module too, and define it elsewhere
 from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyError
 
 

@@ -58,7 +58,7 @@ class Handler(Protocol):
         ...
 
     def on_draining(self, task_ids: list[str]) -> None:
-        """These tasks must stop, but routers may still wait for their responses."""
+        """These tasks must stop, but clients may still wait for their responses."""
         ...
 
     def on_released(self, task_ids: list[str]) -> None:

@@ -4,7 +4,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.support.system.debian_13 import CACHE, debian_13_apt
+from tests.support.system.apt import CACHE, locked
+from tests.support.system.debian_13 import debian_13_apt
 
 RELEASES = {"3.0": "trixie", "3.2": "forky"}
 _PROGRAM = """#!/bin/sh
@@ -12,11 +13,11 @@ exec {loader} --library-path {loader.parent} --argv0 haproxy {folder}/usr/sbin/h
 """
 
 
+@locked("newer-haproxy")
 def haproxy_folder(version: str) -> Path:
     """Return a folder for PATH, whose `haproxy` has this version. Download it, unless an earlier run did."""
     folder = CACHE / f"haproxy-{version}"
     if not folder.exists():
-        CACHE.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=CACHE) as name:
             work, root = Path(name), Path(name, "root")
             apt = [*debian_13_apt(work, RELEASES[version]), "-oDir::State::status=/dev/null"]

@@ -8,7 +8,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 from pyswarm.tools.dev.host import OTHER_ENGINE, Host
-from tests.support.system.debian_13 import CACHE, debian_13_apt
+from tests.support.system.apt import CACHE, locked
+from tests.support.system.debian_13 import debian_13_apt
 
 _FOLDER = CACHE / "engine-debian-13"
 
@@ -24,10 +25,10 @@ def use_containerd_store(host: Host) -> None:
     assert b"io.containerd.snapshotter" in host.run("docker", "info").stdout
 
 
+@locked(_FOLDER.name)
 def debian_13_engine() -> Path:
     """Return a folder with Debian 13's engine. Its runc needs a newer C library, so the system's runc is used."""
     if not _FOLDER.exists():
-        _FOLDER.parent.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=_FOLDER.parent) as work:
             subprocess.run([*debian_13_apt(Path(work)), "download", "docker.io", "containerd"], cwd=work, check=True)
             for package in Path(work).glob("*.deb"):

@@ -5,7 +5,8 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-CACHE = Path("/var/cache/pyswarm-images")
+from tests.support.system.apt import CACHE, locked
+
 _SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} {release} main\n"
 
 
@@ -24,12 +25,12 @@ def debian_13_apt(folder: Path, release: str = "trixie") -> list[str]:
     return apt
 
 
+@locked("debian-13")
 def debian_13_system(packages: Sequence[str], setup: Path) -> Path:
     """Return the archive of a system in which the script `setup` has run. Build it, unless an earlier run did."""
     digest = hashlib.sha256(" ".join(packages).encode() + setup.read_bytes()).hexdigest()
     archive = CACHE / f"debian-13.{digest[:16]}.tar"
     if not archive.exists():
-        CACHE.mkdir(exist_ok=True)
         new = archive.with_suffix(".new")
         flags = ("--format=tar", "--variant=essential", "--dpkgopt=force-unsafe-io", f"--include={','.join(packages)}")
         hooks = (f"--customize-hook=upload {setup} /tmp/setup", '--customize-hook=chroot "$1" sh -eu /tmp/setup')

@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.system.apt import install
+from tests.support.system.apt import CACHE, install, locked
 
 _WALL_TIME = 5400
 """Seconds. Beside other tests, QEMU may get only a third of a core."""
 emulated = pytest.mark.timeout(_WALL_TIME + 300)
 _QEMU = "qemu-system-x86_64"
-_FOLDER = Path("/var/cache/pyswarm-images/kernel")
+_FOLDER = CACHE / "kernel"
 _BOOT_MODULES = ("virtio_pci", "9pnet_virtio", "9p", "overlay")
 _END = "the command has ended with status"
 _PYTEST = (
@@ -110,10 +110,10 @@ def run_in_qemu(
     return output
 
 
+@locked("kernel")
 def _unpacked_kernel() -> Path:
     """Return the image of Debian's kernel. It is only unpacked, so this machine's boot files stay as they are."""
     if not _FOLDER.exists():
-        _FOLDER.parent.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=_FOLDER.parent) as work:
             depends = subprocess.check_output(["apt-cache", "depends", "linux-image-amd64"], text=True)
             (package,) = re.findall(r"Depends: (linux-image-\S+)", depends)

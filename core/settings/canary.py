@@ -61,7 +61,7 @@ class Canary:
 
 
 class _CanaryFamily(Family[Canary]):
-    """Its prefix is case-sensitive, and its errors name the setting in place of the label."""
+    """Reads canary labels with a case-sensitive prefix. Errors name the setting in place of the label."""
 
     def labels_in(self, labels: Mapping[str, str]) -> dict[str, str]:
         return {label: text for label, text in labels.items() if label.startswith(PREFIX)}

@@ -36,7 +36,7 @@ class Session(Protocol):
 
 @dataclass(frozen=True)
 class Term:
-    """What the dispatcher offers to feeds while this manager leads."""
+    """Gives feeds the store, the sessions and the dispatcher's writes while this manager leads."""
 
     store: Store
     clock: Clock
@@ -77,7 +77,7 @@ class Feed:
         """Begin a session. Its first call of `next` returns the whole state."""
 
     def next(self, session: Session) -> Sequence[pb.DispatcherMessage]:
-        """Return the messages with the changes since the last call."""
+        """Return the messages with the changes since the last call. Every feed overrides this."""
         raise NotImplementedError
 
     def node_left(self, node_id: str) -> None:

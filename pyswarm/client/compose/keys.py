@@ -22,7 +22,7 @@ class Row(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Type:
-    """What a value may be. Each condition applies only to the kind of value that it is about."""
+    """Describes the valid values of a key. `pattern` applies only to texts, and the limits only to numbers."""
 
     kinds: tuple[str, ...] = ()
     """Kinds of scalars, `list` and `mapping`. Without any, all values are valid."""

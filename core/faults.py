@@ -17,7 +17,11 @@ _MAX_TEXT = 200
 _LONGEST_PAUSE = 60.0
 _BACKGROUND = ("node", "worker", "ingress", "manager", "raft")
 """The loggers of background work. The caller of a failed API request gets the error in the response."""
-_FAILED_TASK = "Task exception was never retrieved"
+_OF_ASYNCIO = {
+    "Task exception was never retrieved": "a background task failed",
+    "Exception in callback": "a timer or callback failed",
+}
+"""The beginnings of asyncio's log messages, and the events that are shown for them."""
 
 Part = Callable[[], Awaitable[None]]
 """A part of the daemon's background work. It can be called again after an exception."""
@@ -90,8 +94,8 @@ class Faults:
 
         While an event repeats, its first message stays, because the node registers again after each change.
         """
-        if event.startswith(_FAILED_TASK):
-            event = "a background task failed"
+        if shown := next((text for start, text in _OF_ASYNCIO.items() if event.startswith(start)), ""):
+            event = shown
         elif not package.startswith(_BACKGROUND):
             return
         message, end = self._found.get(event, ("", 0.0))

@@ -1,7 +1,6 @@
-"""Messages on the progress of a joining manager. The module imports nothing, so that commands start quickly."""
+"""Messages on the progress of a joining manager."""
 
-JOINING = "joining the managers: "
-"""The beginning of the status that `info` shows for a joining manager."""
+_JOINING = "joining the managers: "
 _MEGABYTE = 10**6
 
 
@@ -11,14 +10,14 @@ def describe_snapshot(received: int, total: int, read: int) -> str:
     The arguments are numbers of bytes. `total` is 0 if it is unknown.
     """
     if read:
-        return f"{JOINING}read {_megabytes(read)} of {_megabytes(received)} of the cluster's state"
+        return f"{_JOINING}read {_megabytes(read)} of {_megabytes(received)} of the cluster's state"
     whole = f" of {_megabytes(total)}" if total else ""
-    return f"{JOINING}received {_megabytes(received)}{whole} of the cluster's state"
+    return f"{_JOINING}received {_megabytes(received)}{whole} of the cluster's state"
 
 
 def describe_log(applied: int) -> str:
     """Return a text with the progress of a manager that receives log entries instead of a snapshot."""
-    return f"{JOINING}applied {applied} entries of the log"
+    return f"{_JOINING}applied {applied} entries of the log"
 
 
 def _megabytes(count: int) -> str:

@@ -27,6 +27,8 @@ MAX_BLOBS = 512
 MIN_AGE = 3600 * 10**9
 KEPT_BUILDS = 5
 """The clean-up keeps this many builds of each name, and all that are younger than MIN_AGE (ns)."""
+MISSING, DENIED = "image-missing", "image-denied"
+"""The codes of errors after a lookup in a registry."""
 MAX_LENGTH = 1024
 # The grammar of https://github.com/distribution/reference, without some rare forms of hosts.
 _COMPONENT = r"[a-z0-9]+(?:(?:\.|__|_|-+)[a-z0-9]+)*"
@@ -120,3 +122,13 @@ def ticket_for(key: bytes, node_id: str) -> str:
     import hmac  # commands start faster without OpenSSL's hashes
 
     return hmac.new(key, node_id.encode(), "sha256").hexdigest()
+
+
+def lookup_error_code(text: str) -> str:
+    """Return the code for an engine's error after a lookup; empty unless the registry itself has refused it.
+
+    The engine has only a text, and the status 500, for some of the registry's responses.
+    """
+    if re.search(r"(manifest|name) unknown|(repository|artifact) \S+ not found", text):
+        return MISSING
+    return DENIED if re.search(r"(?<!permission )\bdenied\b|\bunauthorized\b|no basic auth credentials", text) else ""

@@ -10,6 +10,8 @@ class Objection:
     filter: str = ""
     reasons: tuple[str, ...] = ()
     """The problems, each with its remedy."""
+    commands: tuple[str, ...] = ()
+    """For each reason, the command with which it ends, or an empty text. Empty if no reason has a command."""
 
 
 @dataclass(frozen=True, slots=True)

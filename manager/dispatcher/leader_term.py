@@ -20,7 +20,7 @@ from core.model import (
 )
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
-from manager.dispatcher.feed import Feed, Session, Term
+from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.info import cluster_info, cluster_timing, session_info
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
@@ -80,8 +80,8 @@ class LeaderTerm(Generic[Feeds]):
         self._registrations = RegistrationLimit()
         self._wake_queue = WakeQueue()
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
-        call_later = asyncio.get_running_loop().call_later
-        term = Term(store, clock, call_later, sessions, self._release, self._nodes.update, self._write_report)
+        self._timer_errors: asyncio.Queue[Exception] = asyncio.Queue()
+        term = Term(store, clock, self._call_later, sessions, self._release, self._nodes.update, self._write_report)
         self._tasks = TaskFeed(term, self.liveness)
         self.feeds = self._tasks.conditions = new_feeds(self._tasks)
         self._receivers = {body: receive for feed in self.feeds for body, receive in feed.receivers.items()}
@@ -96,11 +96,23 @@ class LeaderTerm(Generic[Feeds]):
                 group.create_task(self._adopt_nodes(standbys))
                 group.create_task(self._refresh_periodically())
                 group.create_task(self._monitor.run())
+                raise await self._timer_errors.get()
         finally:
             self._ended = True
             unwatch()
             for feed in self.feeds:
                 feed.close()
+
+    def _call_later(self, delay: float, callback: Callable[[], None]) -> Timer:
+        """Set a feed's timer. Its exception ends the term, because the feed may otherwise never send again."""
+
+        def call() -> None:
+            try:
+                callback()
+            except Exception as error:
+                self._timer_errors.put_nowait(error)
+
+        return asyncio.get_running_loop().call_later(delay, call)
 
     # Sessions
 

@@ -1,24 +1,32 @@
 """Explains to users why a node does not suit a task, and what they can change."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from core.executors import EXECUTOR_LABEL, NATIVE
-from core.model import Availability, NodeState, Platform, Plugin, Role
+from core.model import Availability, NodeState, Objection, Platform, Plugin, Role
 from core.model.tunnels import WIREGUARD
 from core.settings.run_options import CDI, GPU
 from core.units import format_size
 from core.words import pluralize
 from manager.queries.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
 from manager.queries.encryption import encryption_problem
+from manager.queries.finding import Remedy
 from manager.scheduler import unknown_keys
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import IPV6, OVERLAY, Requirements, units
 
+Reason = str | Remedy
+"""A text for the user; a Remedy if it ends with a command."""
 _CPU = 10**9
 """One CPU in nano-CPUs."""
 
 
-def on_readiness(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
+def objection(name: str, reasons: Sequence[Reason]) -> Objection:
+    commands = tuple(reason.command if isinstance(reason, Remedy) else "" for reason in reasons)
+    return Objection(name, tuple(map(str, reasons)), commands if any(commands) else ())
+
+
+def on_readiness(wanted: Requirements, node: NodeInfo) -> Iterator[Reason]:
     state, availability = node.node.status.state, node.node.spec.availability
     if state is not NodeState.READY:
         message = node.node.status.message
@@ -28,10 +36,8 @@ def on_readiness(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     elif node.suspect:
         yield "its connection broke a moment ago: wait until the node reconnects or is marked as down"
     if availability is not Availability.ACTIVE:
-        yield (
-            f"its availability is {availability.name.lower()}: "
-            f"pyswarm node update --availability active {name_of(node)}"
-        )
+        activate = f"pyswarm node update --availability active {name_of(node)}"
+        yield Remedy(f"its availability is {availability.name.lower()}", activate)
 
 
 def on_resources(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
@@ -64,7 +70,7 @@ def on_plugins(missing: Iterable[Plugin]) -> Iterator[str]:
         yield f"its engine has no {plugin_type} plugin {name}: docker plugin install {name} on that node"
 
 
-def on_constraints(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
+def on_constraints(wanted: Requirements, node: NodeInfo) -> Iterator[Reason]:
     for constraint in wanted.constraints:
         if not matches((constraint,), node.node):
             yield _unmet(constraint, node)
@@ -112,10 +118,10 @@ def on_host_ports(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
             yield f"its port {port} is used by task {task_id}"
 
 
-def on_max_replicas(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
+def on_max_replicas(wanted: Requirements, node: NodeInfo) -> Iterator[Reason]:
     has = node.tasks_of(wanted.service_id)
     more = f"pyswarm service update --replicas-max-per-node {has + 1} {wanted.service_name}"
-    yield f"has {has} {pluralize(has, 'task')} of the service, and the limit is {wanted.max_replicas}: {more}"
+    yield Remedy(f"has {has} {pluralize(has, 'task')} of the service, and the limit is {wanted.max_replicas}", more)
 
 
 def name_of(node: NodeInfo) -> str:
@@ -124,7 +130,7 @@ def name_of(node: NodeInfo) -> str:
     return description.hostname if description and description.hostname else node.id
 
 
-def _unmet(constraint: Constraint, node: NodeInfo) -> str:
+def _unmet(constraint: Constraint, node: NodeInfo) -> Reason:
     key = constraint.key
     found = value_of(key, node.node)
     if found is None:
@@ -132,7 +138,7 @@ def _unmet(constraint: Constraint, node: NodeInfo) -> str:
     value = f"{label_name(key)}={constraint.value}" if is_label(key) else constraint.value
     requirement = f"but the constraint {'requires' if constraint.equal else 'excludes'} {value}"
     if not is_label(key):
-        return f"{key} is {found.lower() or 'unknown'}, {requirement}{_promotion(constraint, node)}"
+        return Remedy(f"{key} is {found.lower() or 'unknown'}, {requirement}", _promotion(constraint, node))
     name, found = label_name(key), found or "not set"
     if is_engine_label(key) and name == EXECUTOR_LABEL:
         return f"has {'no' if node.is_native else 'a'} Docker Engine, {requirement}: see `pyswarm daemon --executor`"
@@ -141,13 +147,13 @@ def _unmet(constraint: Constraint, node: NodeInfo) -> str:
     if is_engine_label(key):
         return f"engine label {name} is {found}, {requirement}: change the label in the engine's daemon.json"
     change = f"--label-add {value}" if constraint.equal else f"--label-rm {name}"
-    return f"label {name} is {found}, {requirement}: pyswarm node update {change} {name_of(node)}"
+    return Remedy(f"label {name} is {found}, {requirement}", f"pyswarm node update {change} {name_of(node)}")
 
 
 def _promotion(constraint: Constraint, node: NodeInfo) -> str:
-    """Return the advice to promote a worker. There is none to demote a manager, because the quorum may need it."""
+    """Return the command to promote a worker. There is none to demote a manager, because the quorum may need it."""
     is_about_role = constraint.key.lower() == "node.role" and constraint.value.upper() in Role.__members__
-    return f": pyswarm node promote {name_of(node)}" if is_about_role and node.node.role is Role.WORKER else ""
+    return f"pyswarm node promote {name_of(node)}" if is_about_role and node.node.role is Role.WORKER else ""
 
 
 def _cpus(nano: int) -> str:

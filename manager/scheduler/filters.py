@@ -23,7 +23,7 @@ class Filter:
     accepts: Callable[[Requirements, NodeInfo], bool]
     objection: str
     """A message for the user. `{nodes}` stands for the number of refused nodes."""
-    advise: Callable[[Requirements, NodeInfo], Iterator[str]]
+    advise: Callable[[Requirements, NodeInfo], Iterator[advice.Reason]]
     """Yields what is wrong with a refused node and how to change it."""
     follows_load: bool = False
     """Whether the result of `accepts` depends on the node's tasks."""

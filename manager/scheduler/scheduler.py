@@ -281,7 +281,7 @@ class Scheduler:
             # A broken connection and tasks that are stopping are no reason to leave the data behind.
             is_stopping = any(not claim.counts for claim in home.claims.values())
             if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
-                advice = "; ".join(objection.advise(batch.requirements, home))
+                advice = "; ".join(map(str, objection.advise(batch.requirements, home)))
                 return storage.explain(tx, destination.claimants[0], home.node, advice)
         faulty = self._faulty(batch, now)
         pool = self._pool(batch, faulty, tx, 1)

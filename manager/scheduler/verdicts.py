@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 from core.model import MainTask, Node, NodeVerdict, Objection, Task, TaskState
 from manager.queries.paths import admits_all, uses_of
 from manager.queries.sidecars import main_task_of, shares_of, sidecars_of
-from manager.scheduler.advice import name_of
+from manager.scheduler.advice import name_of, objection
 from manager.scheduler.filters import filters_for
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
@@ -67,7 +67,7 @@ def _group_of(view: View, task: Task) -> list[Task]:
 
 def _verdict(info: NodeInfo, service_id: str, requirements: Requirements) -> NodeVerdict:
     objections = (
-        Objection(item.name, tuple(item.advise(requirements, info)))
+        objection(item.name, list(item.advise(requirements, info)))
         for item in filters_for(requirements)
         if not item.accepts(requirements, info)
     )

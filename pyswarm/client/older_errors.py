@@ -5,6 +5,7 @@ The texts of those versions cannot change. Delete this module when support for f
 
 import re
 
+from core.docker.images import lookup_error_code
 from core.errors import OUT_OF_SEQUENCE, WRONG_PASSPHRASE
 
 _KINDS = {"update out of sequence": OUT_OF_SEQUENCE, "the passphrase is wrong": WRONG_PASSPHRASE}
@@ -16,3 +17,8 @@ def kind_from(reason: str) -> str:
 
 def service_from(reason: str) -> str:
     return match[1] if (match := re.match(r"service (\S+): ", reason)) else ""
+
+
+def lookup_code_from(reason: str) -> str:
+    """Return the code that newer daemons send after a failed lookup of an image."""
+    return lookup_error_code(reason)

@@ -3,7 +3,7 @@
 If the caller of `omit_zero` or `omit_none` expects a shape of `api`, scripts/mypy_plugin.py checks the call against it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Sequence
 from typing import Any
 
 
@@ -17,7 +17,18 @@ def omit_none(**values: object) -> dict[str, Any]:
     return {key: value for key, value in values.items() if value is not None}
 
 
-def with_named_fields(section: Mapping[str, object]) -> dict[str, Any]:
-    """Return a part of a spec for a table of flags that names its fields. mypy cannot check such names."""
-    assert isinstance(section, dict)
-    return section
+def put_at(spec: object, path: Sequence[str], value: object) -> None:
+    """Write a value for a table of flags that names its field by a path of keys. Missing sections are created."""
+    assert isinstance(spec, dict)
+    key, *rest = path
+    if rest:
+        put_at(spec.setdefault(key, {}), rest, value)
+    else:
+        spec[key] = value
+
+
+def list_at(spec: object, path: Sequence[str]) -> list[object]:
+    """Return the list at a path of keys; an empty one if it is missing."""
+    for key in path:
+        spec = spec.get(key) if isinstance(spec, dict) else None
+    return spec if isinstance(spec, list) else []

@@ -66,6 +66,8 @@ class LocalNode:
     """A message for the user if the node is not in the expected state."""
     warnings: tuple[str, ...] = ()
     """Messages for the user about other problems."""
+    join_progress: str = ""
+    """How far a joining manager has received the cluster's state."""
     data_path: DataPath | None = None
     """The result of the probes of the UDP port; None without networks."""
 

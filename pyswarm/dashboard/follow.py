@@ -3,8 +3,9 @@
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from typing import TypeVar
 
 from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
@@ -36,15 +37,15 @@ _LINGER_SECONDS = 30.0
 """How long updates continue after the last viewer has left, so that a reloaded page is up to date at once."""
 _INFO = ApiPath[api.Info]("/info")
 _SWARM = {"filters": {"scope": ["swarm"]}}
-_LISTS: dict[str, tuple[str, Query, str]] = {
-    "services": ("/services", None, "ID"),
-    "nodes": ("/nodes", None, "ID"),
-    "networks": ("/networks", _SWARM, "Id"),
-    "volumes": ("/pyswarm/volumes", None, "ID"),
-    "paths": ("/pyswarm/paths", None, "ID"),
-    "images": ("/pyswarm/images", None, "ID"),
-}
-"""Path, query and the field with the ID for each list of objects."""
+_STATUSES = ApiPath[list[api.ServiceStatus]]("/pyswarm/status")
+_VOLUMES = ApiPath[list[api.Volume]]("/pyswarm/volumes")
+_PATHS = ApiPath[list[api.HostPath]]("/pyswarm/paths")
+_IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
+_SERVICES = ApiPath[list[api.Service]]("/services")
+_NODES = ApiPath[list[api.Node]]("/nodes")
+_NETWORKS = ApiPath[list[api.Network]]("/networks")
+
+T = TypeVar("T")
 
 log = logger("pyswarm.dashboard")
 
@@ -177,11 +178,16 @@ class Follower:
             self._announce()
 
     async def _follow_lists(self) -> None:
+        cluster = self.cluster
         while True:
             self._outdated.clear()
             try:
-                for name, source in _LISTS.items():
-                    await self._read_list(name, *source)
+                await self._read_list(_SERVICES, cluster.services, lambda item: item["ID"])
+                await self._read_list(_NODES, cluster.nodes, lambda item: item["ID"])
+                await self._read_list(_NETWORKS, cluster.networks, lambda item: item["Id"], _SWARM)
+                await self._read_list(_VOLUMES, cluster.volumes, lambda item: item["ID"])
+                await self._read_list(_PATHS, cluster.paths, lambda item: item["ID"])
+                await self._read_list(_IMAGES, cluster.images, lambda item: item["ID"])
             except PyswarmError as error:
                 await self._report_loss("lists", error)
             else:
@@ -207,23 +213,28 @@ class Follower:
 
     async def _read_statuses(self) -> None:
         try:
-            await self._read_list("statuses", "/pyswarm/status", None, "ServiceID")
+            await self._read_list(_STATUSES, self.cluster.statuses, lambda item: item["ServiceID"])
             self.cluster.has_findings = True
         except ApiError as error:
             if error.status != NOT_FOUND:
                 raise
             self.cluster.has_findings = False
-            services = await self._daemon.get(ApiPath[list[api.Service]]("/services"), {"status": True})
+            services = await self._daemon.get(_SERVICES, {"status": True})
             statuses = {item["ID"]: counts_from(item) for item in services}
             if statuses != self.cluster.statuses:
                 self.cluster.statuses = statuses
                 self._announce()
 
-    async def _read_list(self, name: str, path: str, query: Query, key: str) -> None:
+    async def _read_list(
+        self, path: ApiPath[list[T]], known: dict[str, T], key: Callable[[T], str], query: Query = None
+    ) -> None:
+        """Replace the items in `known` if the response has changed."""
         data = await self._daemon.read(path, query)
-        if self._lists.get(name) != data:
-            self._lists[name] = data
-            setattr(self.cluster, name, {item[key]: item for item in json.loads(data)})
+        if self._lists.get(path) != data:
+            self._lists[path] = data
+            items: list[T] = json.loads(data)
+            known.clear()
+            known.update((key(item), item) for item in items)
             self._announce()
 
     async def _report_loss(self, part: str, error: PyswarmError) -> None:

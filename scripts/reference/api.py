@@ -19,7 +19,8 @@ managers.
 
 An error of the cluster or of the node has its kind in the header `Pyswarm-Error-Code`, such as `not-found`,
 `invalid-argument`, `unavailable` or `out-of-sequence`. If a check of several services refuses one of them, its name may
-be in `Pyswarm-Error-Service`."""
+be in `Pyswarm-Error-Service`. If a registry refuses the lookup of an image, the code is `image-missing` or
+`image-denied`."""
 _NOTES = {"POST /pyswarm/backup-targets/create": "The spec has a `Name`, a `URL`, a `Secret` by name, and `Labels`."}
 """Additions to the docstrings of handlers that serve several kinds of objects."""
 
@@ -38,6 +39,11 @@ def blocks() -> Iterator[str]:
         f"It proxies all other paths that begin with {code(*(f'/{noun}' for noun in NOUNS))} to the node's Docker "
         "Engine. On a manager, calls about the container of a task on another node, such as `exec`, go to that node's "
         "engine. Any other path gets the status 404."
+    )
+    yield (
+        "`Swarm` in `/info` has two more fields: `JoinProgress` while a manager receives the cluster's state, and "
+        "`HasSeveralAddresses` outside a cluster, if `init` needs `--advertise-addr`. During `pyswarm migrate move`, "
+        "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports."
     )
     yield "## The discovery socket"
     yield "`/run/pyswarm/discovery.sock` serves only these routes, and omits confidential fields."

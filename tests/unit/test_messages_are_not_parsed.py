@@ -21,17 +21,12 @@ ALLOWED = {
     "manager/orchestrator/update_status.py": _STORED,
     "manager/scheduler/advice.py": _STORED,
     "manager/storage/volumes/problems.py": _STORED,
-    "pyswarm/cli/cluster/swarm.py": "Docker's `info` has only texts for the progress of a join",
-    "pyswarm/client/deployment/build_or_pull.py": _FOREIGN,
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
     "pyswarm/client/errors.py": _LAYOUT,
     "pyswarm/client/formatting.py": _LAYOUT,
-    "pyswarm/client/hosts/membership.py": "it reads Docker's message from the output of a remote command",
-    "pyswarm/client/migration/moving.py": _STORED,
     "pyswarm/client/older_errors.py": "for daemons of version 0.3.0",
     "pyswarm/client/progress/older_daemons.py": "for daemons of version 0.3.0",
     "pyswarm/daemon/wire/node.py": _LAYOUT,
-    "pyswarm/dashboard/views/reasons.py": _LAYOUT,
 }
 """The files that may search in messages, with the reason."""
 _MESSAGE = re.compile(r"(^|_)(message|err|error|reason|problem|remedy|warning)$", re.IGNORECASE)

@@ -16,7 +16,6 @@ from core.errors import PyswarmError
 from core.executors import executor_of
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
-from core.progress import JOINING
 from core.settings import releases
 from core.settings.volumes import Policy
 from pyswarm.cli.cluster.options import (
@@ -40,7 +39,7 @@ from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
 from pyswarm.common import api
-from pyswarm.common.json_objects import omit_zero, with_named_fields
+from pyswarm.common.json_objects import omit_zero, put_at
 
 STDIN = "-"
 _PROGRESS_INTERVAL = 2.0
@@ -137,10 +136,9 @@ def _with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagV
         given["release_policy"] == releases.SAFE or given["release_history"]
     ) and client.feature_level() < releases.SINCE:
         raise click.ClickException("the daemon has no releases: update pyswarm, and restart the daemon")
-    fields = with_named_fields(spec)
     for name, _, section, field, _ in _SETTINGS:
         if given[name] is not None:
-            (fields.setdefault(section, {}) if section else fields)[field] = given[name]
+            put_at(spec, [section, field] if section else [field], given[name])
     return spec
 
 
@@ -346,11 +344,10 @@ def _print_progress(client: Client, done: threading.Event) -> None:
     printed = ""
     while not done.wait(_PROGRESS_INTERVAL):
         with suppress(PyswarmError, OSError):
-            for warning in client.get("/info").get("Warnings") or ():
-                line = warning.removeprefix("WARNING: ")
-                if line.startswith(JOINING) and line != printed:
-                    printed = line
-                    click.echo(line, err=True)
+            line = client.get("/info")["Swarm"].get("JoinProgress", printed)
+            if line != printed:
+                printed = line
+                click.echo(line, err=True)
 
 
 @command("leave", "Leave the cluster: this node's tasks, published ports and state are removed.")

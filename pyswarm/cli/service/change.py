@@ -1,23 +1,19 @@
 """Apply the flags of `service update` to a service's spec (the API's JSON), without I/O."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from copy import deepcopy
-from typing import TypeVar
 
 import click
 
 from core.host_addresses import PortHolders
 from pyswarm.cli.parsing.commands import FlagValue
 from pyswarm.cli.service.flags import apply_shared
-from pyswarm.cli.service.lists import by_key, change_lists, change_mapping
+from pyswarm.cli.service.lists import by_key, change_lists, changed_mapping
 from pyswarm.cli.service.mode import change_mode
 from pyswarm.cli.service.routes import change_routes
 from pyswarm.cli.service.secrets_configs import remove_references
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.common import api
-from pyswarm.common.json_objects import with_named_fields
-
-T = TypeVar("T")
 
 _REMOVAL = "_rm"
 """The parameter name of each -rm flag ends with this text."""
@@ -35,17 +31,18 @@ def change_spec(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
         container["Image"] = tagged_image_name(given["image"])
     if given["arguments"] is not None:
         container["Args"] = given["arguments"]
-    _change(container, "Env", given["env_add"], given["env_rm"], env_key)
-    change_mapping(spec, "Labels", given["label_add"], given["label_rm"])
-    change_mapping(container, "Labels", given["container_label_add"], given["container_label_rm"])
-    if given["constraint_add"] or given["constraint_rm"]:
+    if any(flags := _add_and_remove(given, "env")):
+        container["Env"] = by_key(container.get("Env") or [], *flags, env_key)
+    if any(flags := _add_and_remove(given, "label")):
+        spec["Labels"] = changed_mapping(spec.get("Labels"), *flags)
+    if any(flags := _add_and_remove(given, "container_label")):
+        container["Labels"] = changed_mapping(container.get("Labels"), *flags)
+    if any(flags := _add_and_remove(given, "constraint")):
         placement = template.setdefault("Placement", {})
-        _change(
-            placement, "Constraints", given["constraint_add"], given["constraint_rm"], lambda constraint: constraint
-        )
-        placement["Constraints"].sort()
+        placement["Constraints"] = sorted(by_key(placement.get("Constraints") or [], *flags, str))
     _check_targets(given["mount_add"])
-    _change(container, "Mounts", given["mount_add"], given["mount_rm"], lambda mount: mount["Target"])
+    if any(flags := _add_and_remove(given, "mount")):
+        container["Mounts"] = by_key(container.get("Mounts") or [], *flags, lambda mount: mount["Target"])
     _change_ports(spec, [port for ports in given["publish_add"] for port in ports], given["publish_rm"])
     change_routes(spec, given["route_add"], given["route_rm"])
     remove_references(container, given)
@@ -61,20 +58,16 @@ def env_key(variable: str) -> str:
     return variable.partition("=")[0]
 
 
+def _add_and_remove(given: dict[str, FlagValue], name: str) -> tuple[Sequence[FlagValue], Sequence[str]]:
+    return given[f"{name}_add"], given[name + _REMOVAL]
+
+
 def _check_targets(mounts: Sequence[api.Mount]) -> None:
     """Raise ClickException if two added mounts have the same target, because one mount would replace the other."""
     targets = [mount["Target"] for mount in mounts]
     for target in targets:
         if targets.count(target) > 1:
             raise click.ClickException(f"duplicate mount target: {target}")
-
-
-def _change(
-    section: Mapping[str, object], field: str, add: Sequence[T], remove: Sequence[str], key: Callable[[T], str]
-) -> None:
-    if add or remove:
-        fields = with_named_fields(section)
-        fields[field] = by_key(fields.get(field) or [], add, remove, key)
 
 
 def _change_ports(spec: api.ServiceSpec, add: Sequence[api.Port], remove: Sequence[Sequence[api.Port]]) -> None:

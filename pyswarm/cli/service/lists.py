@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address
+from typing import TypeVar
 
 import click
 
@@ -13,7 +14,9 @@ from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.options import LABEL, Parsed, mapping
 from pyswarm.cli.service import run_options
 from pyswarm.common import api
-from pyswarm.common.json_objects import with_named_fields
+from pyswarm.common.json_objects import list_at, put_at
+
+T = TypeVar("T")
 
 _ULIMIT = re.compile(r"([a-z]+)=(-?\d+)(?::(-?\d+))?")
 _ULIMITS = "core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack"
@@ -212,8 +215,7 @@ def set_lists(template: api.TaskSpec, given: dict[str, FlagValue]) -> None:
     """Write the repeatable flags of `service create` into a task template."""
     for flag in LIST_FLAGS:
         if given[flag.parameter]:
-            section, field = _section_and_field(template, flag)
-            section[field] = by_key([], given[flag.parameter], (), flag.key)
+            put_at(template, flag.path, by_key([], given[flag.parameter], (), flag.key))
     if given["sysctl"]:
         template["ContainerSpec"]["Sysctls"] = mapping(given["sysctl"])
 
@@ -223,27 +225,26 @@ def change_lists(template: api.TaskSpec, given: dict[str, FlagValue]) -> None:
     for flag in LIST_FLAGS:
         add, remove = given[f"{flag.parameter}_add"], given[f"{flag.parameter}_rm"]
         if add or remove:
-            section, field = _section_and_field(template, flag)
-            items = section.get(field) or []
+            items = list_at(template, flag.path)
             if flag.is_strict:
                 _check_removals(flag, [*items, *add], remove)
             if flag.without is not None:
                 items = [left for item in items if (left := flag.without(item, remove)) is not None]
             changed = by_key(items, add, remove, flag.key)
-            section[field] = sorted(changed, key=flag.key) if flag.is_sorted else changed
-    change_mapping(template["ContainerSpec"], "Sysctls", given["sysctl_add"], given["sysctl_rm"])
+            put_at(template, flag.path, sorted(changed, key=flag.key) if flag.is_sorted else changed)
+    if given["sysctl_add"] or given["sysctl_rm"]:
+        container = template["ContainerSpec"]
+        container["Sysctls"] = changed_mapping(container.get("Sysctls"), given["sysctl_add"], given["sysctl_rm"])
 
 
-def _check_removals(flag: ListFlag, items: Sequence[FlagValue], remove: Sequence[str]) -> None:
+def _check_removals(flag: ListFlag, items: Sequence[object], remove: Sequence[str]) -> None:
     """Raise click.ClickException if a value to remove matches no item."""
     for value in remove:
         if value not in map(flag.key, items):
             raise click.ClickException(f"could not find {flag.name} `{value}` to remove it")
 
 
-def by_key(
-    items: Sequence[FlagValue], add: Sequence[FlagValue], remove: Sequence[str], key: Callable[[FlagValue], str]
-) -> list[FlagValue]:
+def by_key(items: Sequence[T], add: Sequence[T], remove: Sequence[str], key: Callable[[T], str]) -> list[T]:
     """Return the items whose key is not in `remove`, together with the items of `add`.
 
     An added item replaces an item with the same key.
@@ -252,21 +253,6 @@ def by_key(
     return list({**kept, **{key(item): item for item in add}}.values())
 
 
-def change_mapping(section: Mapping[str, object], field: str, add: Sequence[str], remove: Sequence[str]) -> None:
-    """Change a mapping such as labels. `add` contains `key=value` texts, and `remove` contains keys."""
-    if add or remove:
-        fields = with_named_fields(section)
-        kept = {name: value for name, value in (fields.get(field) or {}).items() if name not in remove}
-        fields[field] = {**kept, **mapping(add)}
-
-
-def _section_and_field(template: api.TaskSpec, flag: ListFlag) -> tuple[dict[str, FlagValue], str]:
-    """Return the section of a task template that contains the flag's list, and the list's name.
-
-    Missing sections are created.
-    """
-    *outer, last = flag.path
-    section = with_named_fields(template)
-    for name in outer:
-        section = section.setdefault(name, {})
-    return section, last
+def changed_mapping(current: Mapping[str, str] | None, add: Sequence[str], remove: Sequence[str]) -> dict[str, str]:
+    """Return a changed mapping, such as labels. `add` contains `key=value` texts, and `remove` contains keys."""
+    return {name: value for name, value in (current or {}).items() if name not in remove} | mapping(add)

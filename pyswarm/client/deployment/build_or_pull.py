@@ -1,10 +1,10 @@
 """Decides which services of a stack get a build, and which pull their image."""
 
-import re
 from collections.abc import Mapping
 from enum import Enum
 from typing import NamedTuple
 
+from core.docker import images
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import IMAGE, service_name
@@ -18,6 +18,7 @@ from pyswarm.client.errors import ApiError, unless_not_found
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.inputs import dockerfile_of
 from pyswarm.client.images.upload import IMAGES
+from pyswarm.client.older_errors import lookup_code_from
 from pyswarm.client.registry_auth import auth_headers
 from pyswarm.common import api
 
@@ -33,6 +34,9 @@ class Lookup(Enum):
     """The user does not want the registry to be asked."""
     UNKNOWN = "unknown"
     """The registry did not respond, or the service has not changed."""
+
+
+_LOOKUPS = {images.MISSING: Lookup.MISSING, images.DENIED: Lookup.DENIED}
 
 
 class Runs(Enum):
@@ -56,14 +60,6 @@ def is_built(lookup: Lookup, runs: Runs) -> bool:
     if lookup in (Lookup.DENIED, Lookup.SKIPPED):
         return runs is not Runs.REGISTRY_IMAGE
     return runs is Runs.BUILD if lookup is Lookup.UNKNOWN else lookup is Lookup.MISSING
-
-
-def lookup_for(error: ApiError) -> Lookup:
-    """Return the meaning of an engine's error. Its status is 500 for some of the registry's responses."""
-    if re.search(r"(manifest|name) unknown|(repository|artifact) \S+ not found", error.message):
-        return Lookup.MISSING
-    is_denied = re.search(r"(?<!permission )\bdenied\b|\bunauthorized\b|no basic auth credentials", error.message)
-    return Lookup.DENIED if is_denied else Lookup.UNKNOWN
 
 
 def named_image(stack: Stack, key: str) -> str:
@@ -131,5 +127,5 @@ def _look_up(client: Client, image: str, with_registry_auth: bool) -> Lookup:
     try:
         client.get(registry_path(image), headers=auth_headers(image) if with_registry_auth else {})
     except ApiError as error:
-        return lookup_for(error)
+        return _LOOKUPS.get(error.kind or lookup_code_from(error.reason), Lookup.UNKNOWN)
     return Lookup.FOUND

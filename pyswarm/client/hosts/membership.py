@@ -19,7 +19,6 @@ from pyswarm.common.socket_path import SOCKET_GROUP
 
 _READY_TIMEOUT = 120.0
 """In seconds."""
-_SEVERAL_ADDRESSES = "could not choose an IP address to advertise"
 
 
 class NewNode:
@@ -54,9 +53,11 @@ class NewNode:
         command = self._shell.pyswarm("init", *flags)
         try:
             self._shell.output(*command)
-        except OperationFailed as error:
-            own = self._shell.server_address
-            if _SEVERAL_ADDRESSES not in error.message or own in ("", "::1") or own.startswith("127."):
+        except OperationFailed:
+            own, is_chosen = self._shell.server_address, any(flag.startswith("--advertise-addr") for flag in flags)
+            if is_chosen or not own or ip_address(own).is_loopback:
+                raise
+            if not (self._swarm() or {}).get("HasSeveralAddresses"):
                 raise
             self._report(f"has several addresses; nodes will connect to {own} (to choose, use --advertise-addr)")
             self._shell.output(*command, "--advertise-addr", f"[{own}]" if ":" in own else own)

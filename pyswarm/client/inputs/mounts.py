@@ -2,13 +2,12 @@
 
 import os
 import re
-from collections.abc import Mapping
 
 from core.errors import InvalidArgument
 from core.units import parse_size
 from pyswarm.client.inputs.fields import fields, parse_bool
 from pyswarm.common import api
-from pyswarm.common.json_objects import with_named_fields
+from pyswarm.common.json_objects import put_at
 
 _NAMES = {
     "type": "Type",
@@ -61,17 +60,14 @@ def parse_mount(text: str) -> api.Mount:
     return mount
 
 
-def _put(mount: Mapping[str, object], key: str, text: str) -> None:
+def _put(mount: api.Mount, key: str, text: str) -> None:
     """Write the value of `key` to its field in `mount`, and create missing sections, such as `BindOptions`."""
-    *sections, name = _NAMES[key].split(".")
-    part = with_named_fields(mount)
-    for section in sections:
-        part = part.setdefault(section, {})
+    path = _NAMES[key].split(".")
     if key in _MAPS:
         label, _, value = text.partition("=")
-        part.setdefault(name, {})[label] = value
+        put_at(mount, [*path, label], value)
     else:
-        part[name] = _value(key, text)
+        put_at(mount, path, _value(key, text))
 
 
 def _value(key: str, text: str) -> object:

@@ -10,8 +10,8 @@ from pyswarm.client.migration.state import ClusterState, State, labels_of
 from pyswarm.client.unix_http import UnixConnection
 from pyswarm.common import api
 
-SINCE = 5
-"""The first feature level (core.levels) whose daemons work beside Swarm."""
+SINCE = 6
+"""The first feature level (core.levels) whose daemons show how far the nodes have taken over Swarm's ports."""
 Item = TypeVar("Item", api.Service, api.Secret, api.Network)
 READER_LABEL = "pyswarm.secret-reader"
 """Marks the service in Swarm through which secrets are read. It is no part of the state."""
@@ -57,7 +57,7 @@ def connect(client: Client, engine: str) -> Clusters:
     if not engine.startswith("unix:///"):
         raise FailedPrecondition(f"cannot use the engine {engine!r}: write it like unix:///var/run/docker.sock")
     if client.feature_level() < SINCE:
-        raise FailedPrecondition(f"the daemon at {client.host} is too old to work beside Swarm: update and restart it")
+        raise FailedPrecondition(f"the daemon at {client.host} is too old for this command: update and restart it")
     return Clusters(EngineClient(engine), client)
 
 

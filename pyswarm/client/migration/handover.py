@@ -235,3 +235,14 @@ def changed_images(state: State, names: Collection[str]) -> Mapping[str, str]:
 
     both = (name for name in names if name in state.own.services and data_of(state.swarm.services[name]["Spec"]))
     return {name: image(state.swarm, name) for name in both if image(state.swarm, name) != image(state.own, name)}
+
+
+def takeover_on(node: api.Node, service: api.Service) -> api.PortTakeover | None:
+    """Return the node's report about the service's ports; None until the node has taken them over."""
+    ports = {(port.get("PublishedPort"), port.get("Protocol")) for port in service["Endpoint"].get("Ports") or ()}
+    reports = node.get("PortTakeovers", ())
+    return next((report for report in reports if (report["PublishedPort"], report["Protocol"]) in ports), None)
+
+
+def are_free(reports: Sequence[api.PortTakeover | None]) -> bool:
+    return all(report["IsFree"] for report in reports if report)

@@ -344,11 +344,11 @@ class _Handover:
 
     def _take_over_ports(self) -> None:
         self._label_ports(port_handover.TAKE_OVER)
-        self._wait_for_ports(lambda error, count: error.count(port_handover.TAKEN_OVER) >= count, "all nodes forward")
+        self._wait_for_ports(all, "all nodes forward")
 
     def _end_takeover(self) -> None:
         try:
-            self._wait_for_ports(lambda error, _: port_handover.STILL_BOUND not in error, "Swarm has freed")
+            self._wait_for_ports(handover.are_free, "Swarm has freed")
         except OperationFailed as error:
             self._reporter.warn(
                 f"WARNING: {error.message}\nClients on the nodes and IPv6 clients do not reach these ports yet. "
@@ -361,16 +361,18 @@ class _Handover:
         for step in self._steps:
             self._update(self._own, step.name, partial(specs.with_ports_label, value=value))
 
-    def _wait_for_ports(self, is_reached: Callable[[str, int], bool], goal: str) -> None:
-        """Wait until `is_reached` holds for each service's error and the number of ready nodes."""
+    def _wait_for_ports(self, is_reached: Callable[[Sequence[api.PortTakeover | None]], bool], goal: str) -> None:
+        """Wait until `is_reached` holds for the ready nodes' reports about each service's ports."""
+
+        def are_reached(service: api.Service, nodes: Sequence[api.Node]) -> bool:
+            return is_reached([handover.takeover_on(node, service) for node in nodes if is_ready(node)])
 
         def report(cluster: ClusterState, _: float) -> Report:
-            count = sum(map(is_ready, cluster.nodes))
             services = (cluster.services[step.name] for step in self._steps if step.name in cluster.services)
             waiting = [
                 name_of(service)
                 for service in services
-                if specs.has_ingress_ports(service["Spec"]) and not is_reached(service.get("Error", ""), count)
+                if specs.has_ingress_ports(service["Spec"]) and not are_reached(service, cluster.nodes)
             ]
             return Report([Line(name, f"waiting until {goal} its ports") for name in waiting], done=not waiting)
 

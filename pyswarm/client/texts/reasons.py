@@ -1,12 +1,20 @@
 """Explains why a service does not run as specified, and how to repair it. The module does no I/O."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from itertools import zip_longest
+from typing import NamedTuple
 
 from pyswarm.client.texts.findings import indented, lines_of
 from pyswarm.common import api
 
 _MAX_HINTS = 5
 _MAX_HOSTS = 3
+
+
+class Reason(NamedTuple):
+    text: str
+    command: str = ""
+    """The command with which the text ends, if any."""
 
 
 def reasons(findings: Sequence[api.Finding], explanation: api.Explanation | None) -> list[str]:
@@ -18,22 +26,29 @@ def reasons(findings: Sequence[api.Finding], explanation: api.Explanation | None
     for finding in findings:
         own = lines_of(finding)
         if finding["Kind"] == "placement":
-            own += indented(objections(explanation))
+            own += indented(reason.text for reason in objections(explanation))
         lines += indented(own) if lines else own
     return lines
 
 
-def objections(explanation: api.Explanation | None) -> list[str]:
+def reasons_of(node: api.NodeVerdict) -> Iterator[Reason]:
+    """Yield why the node cannot run a task."""
+    for item in node["Objections"]:
+        yield from map(Reason._make, zip_longest(item["Reasons"], item.get("Commands", ()), fillvalue=""))
+
+
+def objections(explanation: api.Explanation | None) -> list[Reason]:
     """Return why nodes cannot run a task, each reason with its nodes. Nodes with the fewest objections come first."""
     if explanation is None:
         return []
-    found: dict[str, list[str]] = {}
+    found: dict[Reason, list[str]] = {}
     for node in sorted(explanation.get("Nodes", ()), key=lambda node: len(node["Objections"])):
-        for reason in (reason for item in node["Objections"] for reason in item["Reasons"]):
+        for reason in reasons_of(node):
             found.setdefault(reason, []).append(node["Hostname"])
-    lines = [f"{_hosts(hosts)}: {text}" for text, hosts in found.items()]
+    lines = [Reason(f"{_hosts(hosts)}: {text}", command) for (text, command), hosts in found.items()]
     if len(lines) > _MAX_HINTS:
-        lines[_MAX_HINTS:] = [f"{len(lines) - _MAX_HINTS} more: pyswarm service explain {explanation['ServiceName']}"]
+        explain = f"pyswarm service explain {explanation['ServiceName']}"
+        lines[_MAX_HINTS:] = [Reason(f"{len(lines) - _MAX_HINTS} more: {explain}", explain)]
     return lines
 
 

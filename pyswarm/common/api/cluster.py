@@ -91,6 +91,9 @@ class Tunnel(TypedDict):
     UnreachablePeers: NotRequired[list[str]]
 
 
+PortTakeover = TypedDict("PortTakeover", {"PublishedPort": int, "Protocol": str, "IsFree": bool})
+
+
 @final
 class Node(Meta):
     Spec: NodeSpec
@@ -98,6 +101,7 @@ class Node(Meta):
     Status: NodeStatus
     ManagerStatus: NotRequired[ManagerStatus]
     Tunnel: NotRequired[Tunnel]
+    PortTakeovers: NotRequired[list[PortTakeover]]
 
 
 Peer = TypedDict("Peer", {"NodeID": str, "Addr": str})
@@ -111,6 +115,8 @@ class SwarmInfo(TypedDict, total=False):
     ControlAvailable: bool
     Error: str
     RemoteManagers: list[Peer] | None
+    JoinProgress: str
+    HasSeveralAddresses: bool
     DataPath: DataPath
     DataPathPort: int
     Nodes: int

@@ -24,7 +24,7 @@ class Finding(TypedDict):
 
 
 Findings = TypedDict("Findings", {"Findings": list[Finding]})
-Objection = TypedDict("Objection", {"Filter": str, "Reasons": list[str]})
+Objection = TypedDict("Objection", {"Filter": str, "Reasons": list[str], "Commands": NotRequired[list[str]]})
 
 
 class NodeVerdict(TypedDict):

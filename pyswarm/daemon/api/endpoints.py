@@ -139,6 +139,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/pyswarm/images/{ref:.+}", images.inspect),
     ("DELETE", "/pyswarm/images/{ref:.+}", images.remove),
     ("GET", "/distribution/pyswarm.invalid/{ref:.+}/json", images.distribution),
+    ("GET", "/distribution/{ref:.+}/json", proxy.look_up_image),
     ("POST", "/pyswarm/builds", builds.build),
     ("DELETE", "/pyswarm/builds/pieces", builds.prune),
     ("POST", "/pyswarm/builds/pieces/missing", builds.missing),

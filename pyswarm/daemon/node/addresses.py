@@ -121,14 +121,23 @@ def source_address(remote: str) -> str:
         return ""
 
 
-def _only_address(interfaces: Mapping[str, Sequence[str]]) -> str:
+def has_several_addresses() -> bool:
+    """Return whether a new node needs --advertise-addr, because several interfaces connect the machine to others."""
+    return len(_links(interface_addresses())) > 1
+
+
+def _links(interfaces: Mapping[str, Sequence[str]]) -> Mapping[str, Sequence[str]]:
     usable = {
         name: addresses
         for name, addresses in interfaces.items()
         if name != "lo" and not name.startswith(_CONTAINER_INTERFACES) and not is_engine_bridge(name)
     }
     # A bridge like br-lan can be the machine's link, or a network of the engine with a name that a user has chosen.
-    own = {name: addresses for name, addresses in usable.items() if not name.startswith("br-")} or usable
+    return {name: addresses for name, addresses in usable.items() if not name.startswith("br-")} or usable
+
+
+def _only_address(interfaces: Mapping[str, Sequence[str]]) -> str:
+    own = _links(interfaces)
     if not own:
         raise InvalidArgument("this machine has no address that other nodes could reach; set one with --advertise-addr")
     if len(own) > 1:

@@ -276,6 +276,7 @@ class LocalNodeApi:
             remote_managers=member.managers,
             error=member.error,
             warnings=member.warnings,
+            join_progress=member.join_progress,
             data_path=member.data_path,
         )
 

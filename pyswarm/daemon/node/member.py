@@ -208,9 +208,13 @@ class Member:
         return tuple(filter(None, (self._role.problem, self._renewer.problem, self._locker.problem)))
 
     @property
+    def join_progress(self) -> str:
+        return self._role.join_progress
+
+    @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings for the user: an unfinished join, no leader, faults, and problems of ports, networks and sockets."""
-        outage = self._role.join_progress or ("" if self.error else self._agent.outage)
+        outage = self.join_progress or ("" if self.error else self._agent.outage)
         connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
         problems = (report.message for report in self._networks.problems)

@@ -12,12 +12,13 @@ Calls keep the client's API version, because some calls, such as prune, differ b
 import json
 import re
 from collections.abc import AsyncIterator
-from contextlib import closing
+from contextlib import closing, suppress
 
 import aiohttp
 from aiohttp import web
 
-from core.errors import InvalidArgument
+from core.docker.images import lookup_error_code
+from core.errors import KIND_HEADER, InvalidArgument
 from core.settings.socket_mounts import container_warnings
 from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.http.forwarding import forward_response, forwarded_headers
@@ -85,6 +86,18 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
         (name, value) for name, value in forwarded_headers(response.headers.items()) if name.lower() != "content-length"
     ]
     return web.Response(body=body, headers=kept)
+
+
+async def look_up_image(request: web.Request) -> web.StreamResponse:
+    """Return the engine's response about an image in a registry. A refusal gets an error code."""
+    path, headers = _BEFORE_PATH.sub("", request.raw_path, count=1), forwarded_headers(request.headers.items())
+    async with request.app[ENGINE].request("GET", path, request.match_info.get("version"), headers) as response:
+        body = await response.read()
+    result = web.Response(status=response.status, body=body, headers=forwarded_headers(response.headers.items()))
+    with suppress(InvalidArgument):  # the response is no JSON
+        if not response.ok and (code := lookup_error_code(Fields(parse_json(body, "the response")).text("message"))):
+            result.headers[KIND_HEADER] = code
+    return result
 
 
 async def proxy_with_body(request: web.Request, body: bytes) -> web.StreamResponse:

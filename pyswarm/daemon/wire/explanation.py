@@ -97,6 +97,9 @@ def _show_verdict(verdict: NodeVerdict) -> api.NodeVerdict:
         "ID": verdict.node_id,
         "Hostname": verdict.hostname,
         **omit_zero(Tasks=verdict.tasks, Planned=verdict.planned),
-        "Objections": [{"Filter": item.filter, "Reasons": list(item.reasons)} for item in verdict.objections],
+        "Objections": [
+            {"Filter": item.filter, "Reasons": list(item.reasons), **omit_zero(Commands=list(item.commands))}
+            for item in verdict.objections
+        ],
         **omit_zero(Failures=verdict.failures),
     }

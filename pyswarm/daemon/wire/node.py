@@ -5,6 +5,7 @@ from base64 import b64encode
 from core.errors import InvalidArgument
 from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
 from core.model.tunnels import USERSPACE, WIREGUARD
+from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
@@ -57,7 +58,21 @@ def show_node(node: Node, roots: Roots) -> api.Node:
         },
         "Status": {"State": api_name(node.status.state), **omit_zero(Message=_message(node), Addr=node.status.addr)},
         **omit_none(ManagerStatus=_show_manager(node.manager) if node.manager else None, Tunnel=_show_tunnel(node)),
+        **omit_zero(PortTakeovers=_show_takeovers(node)),
     }
+
+
+def _show_takeovers(node: Node) -> list[api.PortTakeover]:
+    """Return one port of each service whose ports the node takes over from Docker Swarm."""
+    return [
+        {
+            "PublishedPort": item.published_port,
+            "Protocol": api_name(item.protocol),
+            "IsFree": item.message == TAKEN_OVER,
+        }
+        for item in node.port_errors
+        if item.message in (TAKEN_OVER, STILL_BOUND)
+    ]
 
 
 def _show_description(description: NodeDescription) -> api.NodeDescription:

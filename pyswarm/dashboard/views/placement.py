@@ -1,9 +1,10 @@
 """Which nodes can run a task, and why the others cannot."""
 
 from pyswarm.client.formatting import natural_sort_key
+from pyswarm.client.texts.reasons import Reason, reasons_of
 from pyswarm.common import api
 from pyswarm.dashboard.views.parts import Column, Context, View, cell, link, table
-from pyswarm.dashboard.views.reasons import split_reason
+from pyswarm.dashboard.views.reasons import with_command
 
 
 def placement_table(context: Context, explanation: api.Explanation) -> View:
@@ -12,12 +13,12 @@ def placement_table(context: Context, explanation: api.Explanation) -> View:
 
 
 def _verdict(node: api.NodeVerdict) -> View:
-    reasons = [reason for objection in node["Objections"] for reason in objection["Reasons"]]
+    reasons = list(reasons_of(node))
     if failures := node.get("Failures"):
-        reasons.append(failures)
+        reasons.append(Reason(failures))
     if not reasons:
         return cell("can run another task", tone="good")
-    return {"list": [split_reason(reason) for reason in reasons]}
+    return {"list": [with_command(*reason) for reason in reasons]}
 
 
 _COLUMNS: list[Column[api.NodeVerdict]] = [

@@ -10,7 +10,7 @@ from pyswarm.client.texts.reasons import objections
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Context, Page, Tone, View, cell, link
-from pyswarm.dashboard.views.reasons import split_reason, with_command, with_commands
+from pyswarm.dashboard.views.reasons import with_command, with_commands
 
 _MAX_PROBLEMS = 20
 _TOO_OLD = (
@@ -94,4 +94,5 @@ def _lines(cluster: Cluster, finding: api.Finding) -> Iterable[View]:
     if "Remedy" in finding:
         yield with_command(finding["Remedy"], finding.get("Command", ""))
     if finding["Code"] == "placement":
-        yield from map(split_reason, objections(cluster.response(explanation_of(finding["Subject"]["ID"]))))
+        explanation = cluster.response(explanation_of(finding["Subject"]["ID"]))
+        yield from (with_command(*reason) for reason in objections(explanation))

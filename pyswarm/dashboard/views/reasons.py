@@ -1,17 +1,10 @@
-"""The reasons why nodes cannot run a task. Most reasons end with a command that helps."""
+"""Cells for texts with commands that the user can copy."""
 
 import re
 
 from pyswarm.dashboard.views.parts import View, cell
 
-_COMMAND = ": pyswarm "
 _QUOTED = re.compile(r"`((?:pyswarm|docker) [^`]+)`")
-
-
-def split_reason(reason: str) -> View:
-    """Split the reason into its text and the command that helps, so that the user can copy the command."""
-    _, found, command = reason.rpartition(_COMMAND)
-    return with_command(reason, f"pyswarm {command}" if found else "")
 
 
 def with_command(text: str, command: str) -> View:

@@ -64,7 +64,7 @@ async def test_join_shows_the_transfer_of_the_clusters_state(pyswarm, node, monk
 
     async def join(request):
         line = describe_snapshot(10**6, 3 * 10**6, 0)
-        node.local = replace(node.local, warnings=("another warning", line))
+        node.local = replace(node.local, warnings=("another warning", line), join_progress=line)
         calls.clear()
         # Each GET /info calls `status` twice, so the third call belongs to the second request.
         await eventually("the second request", lambda: len(calls) > 2)

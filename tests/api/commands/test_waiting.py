@@ -1,6 +1,7 @@
 """Commands that wait or follow logs: on a terminal, in a pipe, and when interrupted."""
 
 import asyncio
+import json
 import re
 from dataclasses import replace
 
@@ -8,6 +9,8 @@ import pytest
 
 from core.errors import Unavailable
 from core.model import LogLine, PortError
+from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
+from pyswarm.client.migration.handover import are_free, takeover_on
 from tests.support.commands.docker_cli import DockerCli, Result
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
 from tests.support.fakes.fake_node import FakeNode
@@ -87,6 +90,21 @@ async def test_create_redraws_progress_bars_on_a_terminal(pyswarm, cluster):
     service_id = cluster.store.service_by_name("web").id
     assert drawn.splitlines()[0] == "overall progress: 2 out of 2 tasks"
     assert drawn.splitlines()[-1] == f"verify: Service {service_id} converged"
+
+
+@pytest.mark.parametrize(("message", "is_free"), [(TAKEN_OVER, True), (STILL_BOUND, False)])
+async def test_node_shows_how_far_it_has_taken_over_a_services_ports(pyswarm, cluster, message, is_free):
+    def report(tx):
+        node = next(node for node in tx.nodes() if node.description.hostname == "vm2")
+        tx.update(replace(node, port_errors=(PortError(81, "it is in use"), PortError(8080, message))))
+
+    await cluster.write(report)
+    await pyswarm("service", "create", "--detach", "--name", "web", "--publish", "8080:80", "busybox")
+    (service,) = json.loads((await pyswarm("service", "inspect", "web")).stdout)
+    nodes = json.loads((await pyswarm("node", "inspect", "self", "vm2")).stdout)
+    reports = [takeover_on(node, service) for node in nodes]
+    assert reports == [None, {"PublishedPort": 8080, "Protocol": "tcp", "IsFree": is_free}]
+    assert are_free(reports) == is_free
 
 
 async def test_service_and_node_commands_show_a_port_error(pyswarm, cluster):

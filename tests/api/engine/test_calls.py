@@ -40,6 +40,24 @@ async def test_body_and_query_reach_the_engine_unchanged(session, engine):
     assert engine.asked == ['POST /containers/create?name=a%20b&x=/ {"Image": "busybox"}']
 
 
+@pytest.mark.parametrize(
+    ("message", "code"),
+    [
+        ("manifest unknown: manifest unknown", "image-missing"),
+        ("unknown: repository team/web not found", "image-missing"),
+        ("errors:\ndenied: requested access to the resource is denied", "image-denied"),
+        ("dial tcp 192.0.2.1:443: connect: permission denied", None),
+        ('error parsing HTTP 404 response body: "404 page not found"', None),
+        ("toomanyrequests: You have reached your pull rate limit", None),
+    ],
+)
+async def test_failed_lookup_has_a_code_only_if_the_registry_has_refused_it(session, engine, message, code):
+    engine.errors = {"/distribution/team/web:1/json": message}
+    async with session.get(f"{BASE}/distribution/team/web:1/json") as response:
+        assert (response.status, await response.json()) == (500, {"message": message})
+        assert response.headers.get("Pyswarm-Error-Code") == code
+
+
 async def test_no_header_is_added(session, engine, socket_path):
     """With an added Accept-Encoding, the client could get a compressed response that it cannot read."""
     reader, writer = await asyncio.open_unix_connection(str(socket_path))

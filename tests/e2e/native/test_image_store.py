@@ -7,8 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from core.docker.image_archive import read_archive
-from pyswarm.client.deployment.build_or_pull import Lookup, lookup_for
-from pyswarm.client.errors import ApiError
+from core.docker.images import DENIED, MISSING, lookup_error_code
 from tests.e2e.native.registry_files import (
     ARCHITECTURE,
     OTHER_ARCHITECTURE,
@@ -70,10 +69,10 @@ async def test_look_up_finds_digests_and_platforms_without_a_pull(registry) -> N
 
 async def test_deployments_can_tell_a_missing_image_from_refused_credentials(images, registry) -> None:
     registry.add("private:1", BASE)
-    for tag, auth, meaning in ((2, AUTH, Lookup.MISSING), (1, credentials("hunter2"), Lookup.DENIED)):
+    for tag, auth, meaning in ((2, AUTH, MISSING), (1, credentials("hunter2"), DENIED)):
         with pytest.raises(TaskError) as caught:
             await images.check_access(f"{registry.address}/private:{tag}", auth)
-        assert lookup_for(ApiError(500, str(caught.value))) is meaning, caught.value
+        assert lookup_error_code(str(caught.value)) == meaning, caught.value
         assert "hunter2" not in str(caught.value)
 
 

@@ -19,6 +19,8 @@ class FakeEngine:
     def __init__(self, socket: Path) -> None:
         self.url = f"unix://{socket}"
         self.responses: dict[str, Any] = {}
+        self.errors: dict[str, str] = {}
+        """The messages for paths without a response."""
         self.events: list[dict[str, Any]] = []
         self.oldest, self.newest = "1.24", "1.50"
         """The supported versions of the API."""
@@ -94,7 +96,7 @@ class FakeEngine:
             await asyncio.Event().wait()
         is_network = path.startswith("/networks/")
         message = f"network {path.split('/')[2]} not found" if is_network else f"No such thing: {path}"
-        missing = {"message": message}
+        missing = {"message": self.errors.get(path, message)}
         # Docker answers 500 if it cannot reach a registry.
         absent = 500 if path.startswith("/distribution/") else 404
         value = self.responses.get(path, missing)

@@ -92,19 +92,19 @@ class Leader(OneManager):
         self.logs = LogBroker(self.store, self.dispatcher.sessions, clock, new_id, timeouts)
         self.addr = ""
         self.issuer = Issuer()
-        self._running: list[asyncio.Task[None]] = []
+        self.running: list[asyncio.Task[None]] = []
 
     def begin(self) -> None:
-        self._running = [asyncio.create_task(self.dispatcher.run()), asyncio.create_task(self.logs.run())]
+        self.running = [asyncio.create_task(self.dispatcher.run()), asyncio.create_task(self.logs.run())]
 
     async def resign(self, leader_addr: str = "two:2377") -> None:
         self.consensus.leadership = Leadership(term=2, leader_id="two", leader_addr=leader_addr)
         await self.stop()
 
     async def stop(self) -> None:
-        for task in self._running:
+        for task in self.running:
             task.cancel()
-        await asyncio.gather(*self._running, return_exceptions=True)
+        await asyncio.gather(*self.running, return_exceptions=True)
 
     async def put(self, *objects: Any) -> None:
         """Create the objects, or replace objects with the same ids."""

@@ -3,13 +3,16 @@
 import subprocess
 import sys
 from pathlib import Path
-from typing import get_type_hints
+from typing import get_args, get_origin, get_type_hints, is_typeddict
 
 import pytest
 
 from core.model import AcmeSettings, RouterSpec
+from pyswarm.cli.cluster import swarm
+from pyswarm.cli.service.lists import LIST_FLAGS
+from pyswarm.client.inputs import mounts
 from pyswarm.common import api
-from pyswarm.common.api import routing
+from pyswarm.common.api import cluster, routing, specs
 from pyswarm.daemon.wire import router
 
 ROOT = Path(__file__).parents[3]
@@ -23,6 +26,12 @@ wrong_value: api.Port = omit_none(TargetPort="80")
 zero_is_kept: api.Mount = omit_none(BindOptions=0)
 required_key: api.Peer = {"NodeID": "a", **omit_zero(Addr="b")}
 """
+FLAG_PATHS = [
+    *((specs.TaskSpec, flag.path) for flag in LIST_FLAGS),
+    *((cluster.ClusterSpec, tuple(filter(None, row[2:4]))) for row in swarm._SETTINGS),
+    *((specs.Mount, tuple(name.split("."))) for name in mounts._NAMES.values()),
+]
+"""The fields that tables of flags name by their keys."""
 
 
 def test_shapes_are_dicts_at_run_time() -> None:
@@ -53,3 +62,21 @@ def test_mypy_checks_the_keywords_of_omit_zero_and_omit_none(tmp_path: Path) -> 
     numbers = {int(line.split(":")[1]) for line in output.splitlines() if ": error: " in line}
     refused = {WRONG.splitlines()[number - 1].partition(":")[0] for number in numbers}
     assert refused == {"unknown_key", "wrong_value", "zero_is_kept", "required_key"}, output
+
+
+def has_field(shape, path) -> bool:
+    if not path or get_origin(shape) is dict:
+        return True
+    if not is_typeddict(shape):
+        return any(has_field(member, path) for member in get_args(shape))
+    fields = get_type_hints(shape)
+    return path[0] in fields and has_field(fields[path[0]], path[1:])
+
+
+def test_each_flag_names_a_field_of_its_shape():
+    assert [path for shape, path in FLAG_PATHS if not has_field(shape, path)] == []
+
+
+@pytest.mark.parametrize("path", [("Container",), ("ContainerSpec", "DNSConfig", "Servers")])
+def test_wrong_key_is_found(path):
+    assert not has_field(specs.TaskSpec, path)

@@ -19,6 +19,7 @@ async def fail():
 
 async def main():
     asyncio.create_task(fail())
+    asyncio.get_running_loop().call_soon(int, None, 10)
     await asyncio.sleep(0)
 
 logs.configure()
@@ -62,6 +63,8 @@ def test_logged_exceptions_of_background_work_are_collected() -> None:
     done = subprocess.run([sys.executable, "-c", LOGGING], capture_output=True, text=True, check=True)
     assert done.stdout.splitlines() == [
         "a background task failed: internal error (ValueError: in a task); see the daemon's log",
+        "a timer or callback failed: internal error (TypeError: int() can't convert non-string with explicit base); "
+        "see the daemon's log",
         "not applied; retrying: internal error (KeyError: 'eth0:1'); see the daemon's log",
     ]
 

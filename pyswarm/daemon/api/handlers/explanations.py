@@ -85,6 +85,7 @@ async def explain_service(request: web.Request) -> web.Response:
     """Explain why a service's tasks do not run.
 
     The response has a `Message`, the scheduler's `Objections` to each of the `Nodes`, and the service's `Findings`.
+    An objection has `Reasons`, and may have the `Commands` with which they end.
     """
     explanation = await rpc(control(request).explain_service(request.match_info["ref"]))
     findings = await _of_service(request, explanation.service_id)

@@ -9,8 +9,6 @@ from core.docker.images import check_name, split_reference
 from core.errors import InvalidArgument, PyswarmError
 from pyswarm.client.compose.builds import build_of, built_name
 from pyswarm.client.compose.load import load
-from pyswarm.client.deployment.build_or_pull import Lookup, lookup_for
-from pyswarm.client.errors import ApiError
 from pyswarm.client.images.building import best_builder, node_architectures
 from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
@@ -115,21 +113,6 @@ def test_build_is_for_the_architecture_of_most_active_nodes_and_prefers_the_clie
     assert best_builder(["amd64", "arm64"], wanted) == 1
     assert best_builder(["arm64", "arm64"], wanted) == 0
     assert best_builder(["amd64", "arm64"], ["riscv64"]) == 0
-
-
-@pytest.mark.parametrize(
-    ("message", "lookup"),
-    [
-        ("manifest unknown: manifest unknown", Lookup.MISSING),
-        ("unknown: repository team/web not found", Lookup.MISSING),
-        ("errors:\ndenied: requested access to the resource is denied\nunauthorized: log in", Lookup.DENIED),
-        ("dial tcp 192.0.2.1:443: connect: permission denied", Lookup.UNKNOWN),
-        ('error parsing HTTP 404 response body: "404 page not found"', Lookup.UNKNOWN),
-        ("toomanyrequests: You have reached your pull rate limit", Lookup.UNKNOWN),
-    ],
-)
-def test_only_a_registrys_own_response_counts(message, lookup):
-    assert lookup_for(ApiError(500, message)) is lookup
 
 
 def test_every_service_gets_a_valid_name_of_its_own():

@@ -3,6 +3,8 @@
 A backend is a task that serves a published port. A released backend may stop.
 """
 
+import pytest
+
 from core.clock import SECOND
 from core.codec import decode, encode
 from core.model import (
@@ -15,6 +17,7 @@ from core.model import (
     TaskState,
 )
 from manager.networks import acks
+from manager.networks.port_feed import PortFeed
 from proto import dispatcher_pb2 as pb
 from tests.support.memory.leading import WEB, leading, make_service, make_task
 from tests.support.waiting import eventually
@@ -51,6 +54,16 @@ async def test_backend_is_released_after_the_time_limit_if_a_node_does_not_ackno
             while not released.released:
                 released = await one.next("assignments")
             assert list(released.released) == ["a"]
+
+
+async def test_error_in_a_broadcast_ends_the_term_so_that_the_dispatcher_is_restarted(monkeypatch) -> None:
+    monkeypatch.setattr(PortFeed, "_broadcast", lambda self: 1 / 0)
+    async with leading() as leader:
+        await leader.put(make_service(ports=WEB), make_task("a", "n1", TaskState.RUNNING, ports=WEB))
+        await eventually("the dispatcher has ended", leader.running[0].done)
+        with pytest.raises(ExceptionGroup) as caught:
+            leader.running[0].result()
+        assert caught.group_contains(ZeroDivisionError)
 
 
 async def test_task_without_routes_is_released_at_once() -> None:

@@ -1,4 +1,4 @@
-"""The controllers of a leader, in the order in which they run."""
+"""The controllers of a leader, in the order in which they run. Those that change specs precede the orchestrators."""
 
 from collections.abc import Callable, Sequence
 

@@ -153,6 +153,7 @@ FAMILY = Family(
     "autoscale",
     LABEL,
     Autoscale,
+    SINCE,
     missing=("it needs a range of replicas", f"{LABEL}=2-10"),
     examples=("--autoscale 2-10 --autoscale-cpu 0.5", "{replicas: 2-10, cpu: 0.5}"),
     removal="Remove the autoscaling, and keep the number of replicas.",

@@ -78,6 +78,7 @@ FAMILY: Family[Canary] = _CanaryFamily(
     "canary",
     PREFIX,
     Canary,
+    since=5,
     missing=("a canary needs steps: give the new tasks' shares in percent, such as 10,50", ""),
     examples=("", "{steps: [10, 50], interval: 2m, max_errors: 1%}"),
     removal="Remove the canary settings, so that updates are rolling updates.",

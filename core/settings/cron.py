@@ -81,6 +81,7 @@ FAMILY = Family(
     "cron",
     CRON,
     Cron,
+    since=5,
     missing=("it needs a schedule", f"{CRON}='30 2 * * *'"),
     examples=('--cron "30 2 * * *"', '{schedule: "30 2 * * *", timezone: Europe/Berlin}'),
     removal="Remove the schedule. The job then runs once, now.",

@@ -75,15 +75,18 @@ class Family(Generic[D]):
         name: str,
         prefix: str,
         table: type[D],
+        since: int,
         missing: tuple[str, str] | None = None,
         examples: tuple[str, str] = ("", ""),
         removal: str = "",
     ) -> None:
-        """If the first setting is required, `missing` has the problem and an example for `InvalidLabel`.
+        """`since` is the first feature level (core.levels) that knows the labels.
 
+        If the first setting is required, `missing` has the problem and an example for `InvalidLabel`.
         `examples` show the flags and the value of the compose key. `removal` is the help of the flag `--no-NAME`.
         """
         self.name, self.key, self.prefix, self.removal = name, f"x-{name}", prefix, removal
+        self.since = since
         self.flag_example, self.key_example = examples
         self._table, self._missing = table, missing
         self._fields: dict[str, Setting] = {item.name: item.metadata["setting"] for item in fields(table)}

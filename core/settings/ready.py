@@ -45,7 +45,7 @@ class Settings:
     # fmt: on
 
 
-FAMILY = Family("ready", LABEL, Settings)
+FAMILY = Family("ready", LABEL, Settings, since=6)
 
 
 def valid_settings(labels: Mapping[str, str]) -> Settings:

@@ -58,6 +58,7 @@ FAMILY: Family[Sidecar] = _SidecarFamily(
     "sidecar-of",
     "pyswarm.sidecar",
     Sidecar,
+    SINCE,
     missing=(f"only a sidecar can share something: name its main service in {SIDECAR_OF}", ""),
     examples=("--sidecar-of web", "{service: web, shares: [network, volumes]}"),
 )

@@ -261,7 +261,7 @@ class _VolumeFamily(Family[Settings]):
             raise InvalidArgument(f"invalid volume label {label}={text!r}: {error.message}") from None
 
 
-FAMILY: Family[Settings] = _VolumeFamily("volume", PREFIX, Settings)
+FAMILY: Family[Settings] = _VolumeFamily("volume", PREFIX, Settings, SINCE)
 check_labels = FAMILY.read
 
 

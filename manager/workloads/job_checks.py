@@ -12,7 +12,6 @@ from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
 from manager.workloads.cron_runs import counted_from, with_new_run
 
-_CRON_SINCE = 5
 _NEVER_COMPLETES = "a cron job starts and completes only at its scheduled times"
 
 
@@ -50,8 +49,8 @@ def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
             f"service {spec.name} has the labels of two schedulers, so it would run twice: remove the labels "
             f"{SWARM_CRONJOB}*, or the labels {CRON}*"
         )
-    if level_of(view) < _CRON_SINCE:
-        raise TooNew("a cron job", _CRON_SINCE)
+    if level_of(view) < FAMILY.since:
+        raise TooNew("a cron job", FAMILY.since)
     for waiting in view.services():
         if waiting.wait_reason and spec.name.lower() in _awaited(waiting.spec):
             raise InvalidArgument(

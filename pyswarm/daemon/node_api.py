@@ -219,6 +219,10 @@ class NodeApi(Protocol):
 
     def status(self) -> LocalNode: ...
 
+    def has_several_addresses(self) -> bool:
+        """Return whether `init` needs an address to advertise, because several interfaces could have it."""
+        ...
+
     def networks(self) -> tuple[KnownNetwork, ...]:
         """Return the cluster's networks that this node uses. This works without a manager."""
         ...

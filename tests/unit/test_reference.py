@@ -28,7 +28,7 @@ def test_every_key_of_the_schema_has_a_treatment() -> None:
     whole = tuple(f"{path}." for path, (treatment, _) in found.items() if treatment != "used")
     assert [key for key in keys if key not in found and not key.startswith(whole)] == []
     own = {key for key in found if key.startswith("services.*.x-")}
-    assert {"services.*.x-routes", *(f"services.*.{family.key}" for family in FAMILIES)} <= keys
+    assert {"services.*.x-routes", *(f"services.*.{family.key}" for family in FAMILIES)} <= keys, "add it to keys.toml"
     assert {f"services.*.x-routes.{key}" for key in routes.SETTINGS} <= own
     assert {f"services.*.{family.key}.{key}" for family in FAMILIES for key in family.settings} <= own
     assert found.keys() - keys - own == set()

@@ -6,7 +6,7 @@ from typing import Any, Protocol
 from core.codec import encode
 from proto import dispatcher_pb2 as pb
 
-_ORDER = ("ingress_ack", "network_ack", "router_ack", "router_traffic", "certificate", "volumes", "images")
+_REPORTS = ("ingress_ack", "network_ack", "router_ack", "router_traffic", "certificate", "volumes", "images")
 """The bodies of AgentMessage, in the order in which they are sent."""
 
 Receivers = Mapping[str, Callable[[Any], None]]
@@ -41,7 +41,7 @@ class Outbox:
 
     def take(self) -> list[pb.AgentMessage]:
         waiting, self._waiting = self._waiting, {}
-        found = ((body, waiting[body]()) for body in sorted(waiting, key=_ORDER.index))
+        found = ((body, waiting[body]()) for body in sorted(waiting, key=_REPORTS.index))
         return [pb.AgentMessage(**{body: message}) for body, message in found if message is not None]
 
 

@@ -10,7 +10,7 @@ from core.settings.label_families import AnyFamily, InvalidLabel, Setting, label
 from pyswarm.cli.parsing.commands import F, FlagValue
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed, Switch
-from pyswarm.client.inputs.families import AUTOSCALE, CANARY, CRON, FAMILIES, SIDECAR
+from pyswarm.client.inputs.families import CANARY, FAMILIES, SIDECAR
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
@@ -29,8 +29,9 @@ def family_flags(command: F) -> F:
 
 
 def removal_flags(command: F) -> F:
-    for family in (CANARY, AUTOSCALE, CRON):
-        command = click.option(f"--no-{family.name}", is_flag=True, help=family.removal)(command)
+    for family in reversed(FAMILIES):
+        if family.removal:
+            command = click.option(f"--no-{family.name}", is_flag=True, help=family.removal)(command)
     return command
 
 

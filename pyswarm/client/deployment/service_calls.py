@@ -19,7 +19,6 @@ _NEWER_FIELDS = {
     "TaskTemplate.Networks.IPv4Address": 5,
 }
 """The first feature level (core.levels) whose daemons know each field. Earlier daemons would ignore it."""
-_WORKLOADS_SINCE = 5
 
 
 def check_known_fields(client: Client, spec: api.ServiceSpec) -> None:
@@ -37,7 +36,7 @@ def check_known_fields(client: Client, spec: api.ServiceSpec) -> None:
             "pyswarm that would ignore it: update and restart the daemon"
         )
     for family in WORKLOADS:
-        if family.first_label in (spec.get("Labels") or {}) and client.feature_level() < _WORKLOADS_SINCE:
+        if family.first_label in (spec.get("Labels") or {}) and client.feature_level() < family.since:
             raise FailedPrecondition(
                 f"service {spec['Name']} has the label {family.first_label}, but the daemon at {client.host} "
                 "runs a version of pyswarm that would ignore it: update and restart the daemon"

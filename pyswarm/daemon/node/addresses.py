@@ -121,12 +121,8 @@ def source_address(remote: str) -> str:
         return ""
 
 
-def has_several_addresses() -> bool:
-    """Return whether a new node needs --advertise-addr, because several interfaces connect the machine to others."""
-    return len(_links(interface_addresses())) > 1
-
-
-def _links(interfaces: Mapping[str, Sequence[str]]) -> Mapping[str, Sequence[str]]:
+def links_in(interfaces: Mapping[str, Sequence[str]]) -> Mapping[str, Sequence[str]]:
+    """Return the interfaces that connect this machine to others."""
     usable = {
         name: addresses
         for name, addresses in interfaces.items()
@@ -137,7 +133,7 @@ def _links(interfaces: Mapping[str, Sequence[str]]) -> Mapping[str, Sequence[str
 
 
 def _only_address(interfaces: Mapping[str, Sequence[str]]) -> str:
-    own = _links(interfaces)
+    own = links_in(interfaces)
     if not own:
         raise InvalidArgument("this machine has no address that other nodes could reach; set one with --advertise-addr")
     if len(own) > 1:

@@ -22,7 +22,14 @@ from identity.files import Locked
 from identity.unlock import parse_unlock_key
 from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
-from pyswarm.daemon.node.addresses import HostPort, own_address, remember_interfaces, without_alias
+from pyswarm.daemon.node.addresses import (
+    HostPort,
+    interface_addresses,
+    links_in,
+    own_address,
+    remember_interfaces,
+    without_alias,
+)
 from pyswarm.daemon.node.beside_swarm import with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.failed_start import report_failed_start
@@ -279,6 +286,9 @@ class LocalNodeApi:
             join_progress=member.join_progress,
             data_path=member.data_path,
         )
+
+    def has_several_addresses(self) -> bool:
+        return len(links_in(interface_addresses())) > 1
 
     def networks(self) -> tuple[KnownNetwork, ...]:
         return self._member.networks if self._member is not None else ()

@@ -140,6 +140,9 @@ class FakeNode:
         else:
             raise NotManager(in_swarm=self.local.state == "active")
 
+    def has_several_addresses(self) -> bool:
+        return False
+
     def status(self) -> LocalNode:
         if self.cluster is None:
             return self.local

@@ -19,7 +19,6 @@ from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.http.request import ENGINE, NODE
-from pyswarm.daemon.node.addresses import has_several_addresses
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.versions import MIN_API_VERSION, PYSWARM_VERSION
 
@@ -86,7 +85,7 @@ async def _show_local_swarm(node: NodeApi) -> api.SwarmInfo:
     # Docker has none of the next three fields.
     if status.join_progress:
         local["JoinProgress"] = status.join_progress
-    if status.state == "inactive" and has_several_addresses():
+    if status.state == "inactive" and node.has_several_addresses():
         local["HasSeveralAddresses"] = True
     if (probed := status.data_path) is not None:
         local["DataPath"] = {"State": probed.state.value, "Problems": [item.message for item in probed.problems]}

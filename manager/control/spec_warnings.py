@@ -4,8 +4,9 @@ import re
 from collections.abc import Iterator
 
 from core.host_addresses import SINCE, is_loopback, is_wildcard
-from core.model import Protocol, PublishMode, ServiceSpec
+from core.model import Protocol, PublishMode, Service, ServiceSpec
 from core.settings.service import settings_of
+from manager.queries.tasks import replaces_tasks
 from manager.state.store import View
 
 _PAGE = 4096
@@ -44,6 +45,19 @@ def bypass_warnings(spec: ServiceSpec) -> Iterator[str]:
             f"{spec.name} publishes its port {target}, where `allow` of the route {limited[target].key} does not "
             "apply, so any client can connect: stop publishing the port, which the route does not need"
         )
+
+
+def protocol_warnings(spec: ServiceSpec, before: Service | None) -> Iterator[str]:
+    """Yield a warning for each port that gets another protocol, although its tasks stay. No check notices a mistake."""
+    if before is None or replaces_tasks(before.spec.task, spec.task):
+        return
+    earlier = {route.port: route.protocol for route in settings_of(before.spec).routes}
+    for port, route in {route.port: route for route in settings_of(spec).routes}.items():
+        if earlier.get(port, route.protocol) != route.protocol:
+            yield (
+                f"the protocol of port {port} of {spec.name} changes from {earlier[port]} to {route.protocol}, but its "
+                f"running tasks stay, and are not checked again: send a request to {route.key}"
+            )
 
 
 def unlikely_values(spec: ServiceSpec) -> Iterator[str]:

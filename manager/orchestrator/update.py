@@ -36,7 +36,16 @@ from manager.orchestrator.update_status import (
 from manager.queries.ingress_network import needs_route_address
 from manager.queries.nodes import is_usable, node_changed
 from manager.queries.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
-from manager.queries.tasks import in_order, is_dirty, is_live, replicas_of, spec_changed, successor, want
+from manager.queries.tasks import (
+    changes_readiness_check,
+    in_order,
+    is_dirty,
+    is_live,
+    replicas_of,
+    spec_changed,
+    successor,
+    want,
+)
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.state.worklist import Worklist
 
@@ -104,6 +113,8 @@ class UpdateSupervisor:
         if not isinstance(old, Service) or service.id in self._rollouts or is_unfinished(old) or is_unfinished(service):
             return False
         if needs_route_address(service.spec.task) and not needs_route_address(old.spec.task):
+            return False
+        if changes_readiness_check(old.spec.task, service.spec.task):
             return False
         return (old.spec.task, old.spec.endpoint) == (service.spec.task, service.spec.endpoint)
 

@@ -20,6 +20,7 @@ from core.model import (
     TaskStatus,
 )
 from core.settings.defaults import without_defaults
+from core.settings.service import settings_of
 from core.settings.volumes import without_volume_settings
 from manager.queries.constraints import matches, parse_constraints
 from manager.queries.ingress_network import lacks_route_address
@@ -166,10 +167,18 @@ def has_old_spec(view: View, task: Task, service: Service) -> bool:
         node = view.node(task.node_id)
         if difference is _Difference.MORE or node is None or not satisfies(node, wanted):
             return True
+    if task.status.state < TaskState.RUNNING and changes_readiness_check(task.spec, wanted):
+        return True
     if task.status.state > TaskState.NEW and lacks_route_address(view, task, service):
         return True
     # The allocator has not assigned the ports of a NEW task yet.
     return task.status.state > TaskState.NEW and not _has_ports(task, service)
+
+
+def changes_readiness_check(old: TaskSpec, new: TaskSpec) -> bool:
+    """Return whether a task must be replaced until it is ready, because its agent checks the old routes and ports."""
+    own, wanted = settings_of(old), settings_of(new)
+    return own.ready.ports is not None and (own.ready.ports, own.routes) != (wanted.ready.ports, wanted.routes)
 
 
 def replaces_tasks(old: TaskSpec, new: TaskSpec) -> bool:

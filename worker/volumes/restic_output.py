@@ -55,7 +55,7 @@ _ADVICE = {
     Fault.SSH_LOGIN: "ssh cannot log in: let root on each node log in to the server with a key and without a question",
     Fault.DENIED: "access is denied: check the keys in the target's secret, and the permissions",
     Fault.UNREACHABLE: "the backup server cannot be reached: start it, or check the target's URL",
-    Fault.MISSING: "there is no repository: check the names of the volume and of the target",
+    Fault.MISSING: "there is no repository: check the volume's name, and that the target is the same on all nodes",
 }
 
 

@@ -181,8 +181,15 @@ class Judge:
         if any(item.is_undecided or _is_error(item, Code.NO_SERVERS) for item in routes):
             return replace(verdict, routes=found)
         is_watched = any(self._changed_at(task) + monitor > now for task in new if not is_dead(task))
+        if sent_at + monitor > now and self._has_new_route_port(spec):
+            is_watched = True  # tasks that stay have not been checked on this port, so the routers must try it
         is_done = not is_watched and status.phase in (Phase.RUNNING, Phase.COMPLETE)
         return replace(verdict, progress=Progress.DONE if is_done else Progress.WATCHING, routes=found)
+
+    def _has_new_route_port(self, spec: ServiceSpec) -> bool:
+        earlier = unpacked(self._release.specs).earlier.get(spec.name, spec)
+        known = {route.port for route in settings_of(earlier).routes}
+        return any(route.port not in known for route in settings_of(spec).routes)
 
     def _has_failed(self, member: ReleasedService, status: ServiceStatus, sent_at: int, is_failing: bool) -> bool:
         if any(slot.is_abandoned for slot in status.slots):

@@ -31,9 +31,11 @@ def terminal_size() -> list[int]:
 def on_terminal(client: Client, resize_path: str, is_raw: bool) -> Iterator[None]:
     """Send each new size of the terminal to the command. With `is_raw`, keys like Ctrl-C reach it too."""
 
+    sending = threading.Lock()  # else an older size could arrive last
+
     def resize() -> None:
-        height, width = terminal_size()
-        with suppress(PyswarmError):  # the command may have ended
+        with sending, suppress(PyswarmError):  # the command may have ended
+            height, width = terminal_size()
             client.post(resize_path, query={"h": height, "w": width})
 
     def start_resize(*_: object) -> None:

@@ -71,9 +71,12 @@ def backup(client: Client, name: str, detach: bool) -> None:
         return
     wait_for_volume(client, name, partial(backup_report, started))
     volume = read_volume(client, name)
-    result = _BACKUP_RESULTS.get(volume["Backup"].get("Check", {}).get("State", ""), "is backed up")
+    state = volume["Backup"].get("Check", {}).get("State", "")
+    result = _BACKUP_RESULTS.get(state, "is backed up")
     print_text(f"{name} {result}. `pyswarm volume backups {name}` lists the snapshots.")
     print_problems([volume])
+    if state == BackupState.UNREADABLE:
+        raise click.exceptions.Exit(1)
 
 
 @command(

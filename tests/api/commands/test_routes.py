@@ -187,6 +187,14 @@ async def test_mistaken_key_is_refused_only_if_the_service_would_lose_its_settin
     assert f"the deployment would remove {loss}" in refused.stderr
 
 
+async def test_change_of_only_a_routes_protocol_gets_a_warning(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    await pyswarm(*CREATE, "--name=web", "--route=host=a.test,port=8443,protocol=https", "nginx")
+    plain = await pyswarm("service", "update", "--detach", "--route-add=a.test:8443", "web")
+    assert "WARNING: the protocol of port 8443 of web changes from https to http" in plain.stderr
+    with_new_tasks = ("--route-add=host=a.test,port=8443,protocol=https", "--env-add=TLS=1")
+    assert "protocol" not in (await pyswarm("service", "update", "--detach", *with_new_tasks, "web")).stderr
+
+
 async def test_published_port_that_bypasses_allow_gets_a_warning(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
     routes = ("--route=host=a.test,port=80,allow=10.0.0.0/8", "--route=b.test:81")
     ports = ("-p=8001:81", "-p=8002:80/udp", "-p=127.0.0.1:8003:80")

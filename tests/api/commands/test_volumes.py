@@ -346,6 +346,7 @@ async def test_backup_that_other_nodes_cannot_read_is_not_called_a_backup(pyswar
     assert " Readable:\tby w2\n" in (await pyswarm("volume", "inspect", "--pretty", "shop_data")).stdout
     nodes.check_error = "there is no repository"
     done = await nodes.run("volume backup shop_data")
+    assert done.exit == 1
     assert done.lines[-1].startswith("shop_data has a new snapshot, but it does not count as a backup.")
     listed, explained = await pyswarm("volume", "ls"), await pyswarm.run("service", "explain", "shop_db")
     for text in (done.stderr, listed.stderr, explained.stdout):

@@ -6,10 +6,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.shop import SERVE, Shop, safe_cluster, web, with_migration
+from tests.support.lab.shop import HOST, SERVE, Shop, safe_cluster, web, with_migration
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+
+_IN_THE_STACKS_NETWORK = "$(grep -F $HOSTNAME /etc/hosts | cut -f1 | grep ^10.0)"
+"""One of the addresses of a task's name. The engine lists them in any order."""
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +34,7 @@ def test_release_that_never_becomes_ready_gets_no_request_and_names_its_cause(sh
     faults = [
         (unbuildable, (), "the build for shop_web failed"),
         (web("bad", "exec sleep 600"), ("--timeout=30s",), "port 80"),
-        (web("bad", SERVE.replace("-p 80", "-p $(hostname -i | cut -d' ' -f1):80")), ("--timeout=30s",), "0.0.0.0"),
+        (web("bad", SERVE.replace("-p 80", f"-p {_IN_THE_STACKS_NETWORK}:80")), ("--timeout=30s",), "0.0.0.0"),
         (web("bad", SERVE.replace("-p 80", "-p 127.0.0.1:80")), ("--timeout=30s",), "0.0.0.0"),
         (web("bad", "sleep 2; echo No module named coupons >&2; exit 3"), (), "| No module named coupons"),
     ]
@@ -42,6 +45,16 @@ def test_release_that_never_becomes_ready_gets_no_request_and_names_its_cause(sh
             assert shop.running() == tasks
         requests.wait_for("good")
     assert (requests.failures, list(requests.bodies)) == ([], ["good"])
+
+
+def test_release_that_only_changes_a_route_to_a_wrong_port_is_reverted(shop: Shop) -> None:
+    shop.deploy({"web": web("good")}, "--prune")
+    tasks, wrong = shop.running(), web("good") | {"x-routes": [{"host": HOST, "port": 81}]}
+    output = shop.deploy({"web": wrong}, exit_code=1)
+    assert "leads to port 81" in output
+    assert (shop.releases()[0]["State"], shop.running()) == ("reverted", tasks)
+    with shop.requests() as requests:
+        requests.wait_for("good")
 
 
 def test_release_that_crashes_when_it_is_ready_is_reverted_at_its_first_crash(shop: Shop) -> None:

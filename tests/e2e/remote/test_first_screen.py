@@ -155,7 +155,8 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
     (m1.disk / BACKUPS.lstrip("/")).mkdir()
     pyswarm("volume", "target", "create", "offsite", BACKUPS, "--secret", "keys")
     pyswarm("volume", "update", "shop_data", "--backup", "offsite")
-    pyswarm("volume", "backup", "shop_data")
+    unshared = laptop.run("volume", "backup", "shop_data")
+    assert (unshared.exit, "does not count as a backup" in unshared.stdout) == (1, True), unshared.stderr
     restic = ("env", "RESTIC_PASSWORD=secret", "restic", "-r", f"{BACKUPS}/shop_data")
     (saved,) = (line for line in m1.run(*restic, "ls", "latest").stdout.split() if line.endswith("index.html"))
     assert m1.run(*restic, "dump", "latest", saved).stdout == data

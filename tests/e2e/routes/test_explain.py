@@ -75,7 +75,8 @@ def test_port_on_loopback_is_named(cluster: Cluster) -> None:
 
 def test_server_that_listens_on_its_hostname_is_named_and_the_remedy_works(cluster: Cluster) -> None:
     def deploy(**environment: str) -> str:
-        script = "mkdir /www; echo ok >/www/index.html; at=$$(grep -m1 -F $$HOSTNAME /etc/hosts | cut -f1); "
+        # The name has an address in each network, and the engine lists them in any order. Take the stack's network.
+        script = "mkdir /www; echo ok >/www/index.html; at=$$(grep -F $$HOSTNAME /etc/hosts | cut -f1 | grep ^10.0); "
         script += "exec httpd -f -h /www -p $${at:-$$HOSTNAME}:3000"
         server = {"image": "busybox", "command": ["sh", "-c", script], "environment": environment}
         server |= {"stop_grace_period": "0s"}
@@ -86,7 +87,8 @@ def test_server_that_listens_on_its_hostname_is_named_and_the_remedy_works(clust
 
     cause = "leads to port 3000, on which the task listens only at 10."
     output = deploy()
-    assert all(text in output for text in ("did not come up", f"https://next.test/ {cause}", "HOSTNAME=0.0.0.0"))
+    for text in ("did not come up", f"https://next.test/ {cause}", "HOSTNAME=0.0.0.0"):
+        assert text in output, output
     explained = " ".join(cluster.pyswarm("m1", "service", "explain", "next_published").split())
     assert f"the published port 8301/tcp {cause}" in explained
     assert "Available at https://next.test/" in deploy(HOSTNAME="0.0.0.0")

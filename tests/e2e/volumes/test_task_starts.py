@@ -106,7 +106,7 @@ def test_backup_counts_only_in_a_folder_that_the_other_node_reads(hosts, tmp_pat
     def back_up(target, folder):
         hosts.pyswarm("m1", "volume", "target", "create", target, str(folder), "--secret", "keys")
         hosts.pyswarm("m1", "volume", "update", "orders", "--backup", f"{target} cron=0 0 1 1 *")
-        return hosts.pyswarm("m1", "volume", "backup", "orders")
+        return hosts.pyswarm("m1", "volume", "backup", "orders", check=target != "local")
 
     assert "does not count as a backup" in back_up("local", f"{OWN_FOLDER}/backups")
     explained = " ".join(hosts.pyswarm("m1", "service", "explain", "orders", check=False).split())

@@ -13,7 +13,7 @@ from core.settings.socket_mounts import service_notes
 from manager.control import TaskCounts
 from manager.control.engine_checks import engine_warnings
 from manager.control.services import check_features
-from manager.control.spec_warnings import address_warnings, bypass_warnings, unlikely_values
+from manager.control.spec_warnings import address_warnings, bypass_warnings, protocol_warnings, unlikely_values
 from manager.control.validation import validate_service_spec
 from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
@@ -144,7 +144,8 @@ def warnings_about(request: web.Request, spec: ServiceSpec, before: Service | No
         if view is not None
         else ()
     )
-    texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *autoscale_warnings(spec, before, after))
+    of_change = (*autoscale_warnings(spec, before, after), *protocol_warnings(spec, before))
+    texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *of_change)
     known = _socket_notes(before.spec) if before is not None else ()
     notes = (note for note in _socket_notes(spec) if note not in known)
     return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in texts), *notes]

@@ -9,7 +9,7 @@ from core.model import Image, Mount, NodeVolumes
 from core.model.autoscale import AutoscaleStep
 from core.model.routes import Route
 from core.model.traffic import RouteStatus, RoutingStatus
-from core.settings import autoscale, canary
+from core.settings import autoscale, canary, ready
 from core.settings.cron import CRON
 from core.settings.releases import Cause, Revert, Spared, State
 from core.settings.routes import route_labels
@@ -87,6 +87,38 @@ def test_route_to_a_wrong_port_fails_the_release(shop: Shop) -> None:
     release = shop.finish(2, 60)
     assert (release.state, release.cause.code) == (State.REVERTED, Cause.WRONG_PORT)
     assert "leads to port 80" in release.cause.message
+
+
+def test_change_of_only_a_routes_port_is_watched_and_reverted(shop: Shop) -> None:
+    shop.deploy(server("web", "web:1", labels=ROUTE))
+    shop.wait(60)
+    shop.send(server("web", "web:1", labels=route_labels([Route("shop.test", port=81)])))
+    shop.run(3)  # the routers need some seconds to notice it
+    status = RouteStatus(shop.named("web").id, "shop.test/", refusing=tuple(shop.serving("web")))
+    shop.routing = RoutingStatus((status,))
+    release = shop.finish(2, 60)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.WRONG_PORT)
+
+
+@pytest.mark.parametrize(("port", "waits"), [(80, False), (81, True)])
+def test_new_route_is_watched_only_if_its_port_is_new(shop: Shop, port: int, waits: bool) -> None:
+    shop.deploy(server("web", "web:1", labels=ROUTE))
+    shop.send(server("web", "web:1", labels=route_labels([Route("www.test", port=port)])))
+    shop.run(3)
+    assert (release_of(shop, 2).state == State.RUNNING) == waits
+    assert shop.finish(2, 60).state == State.SUCCEEDED
+
+
+@pytest.mark.parametrize(("image", "is_replaced"), [("slow:500", True), ("web:1", False)])
+@pytest.mark.parametrize("change", [route_labels([Route("shop.test", port=81)]), {ready.LABEL: "off"}])
+def test_corrected_check_replaces_only_tasks_that_are_not_ready(shop: Shop, image, is_replaced, change) -> None:
+    labels = {**ROUTE, ready.LABEL: "80"}
+    shop.send(server("web", image, labels=labels))
+    shop.run(10)
+    before = len(shop.started)
+    shop.send(server("web", image, labels=labels | change))
+    shop.run(10)
+    assert (len(shop.started) > before) == is_replaced
 
 
 def test_route_moves_to_another_service(shop: Shop) -> None:

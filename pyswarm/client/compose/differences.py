@@ -67,7 +67,7 @@ def _unnamed_volumes(service: Section, key: str) -> Iterator[str]:
     bound = {PurePosixPath(volume.text("target")) for volume in volumes if volume.text("type") == "bind"}
     for volume in volumes:
         target = PurePosixPath(volume.text("target"))
-        is_unnamed = volume.text("type") == "volume" and not volume.text("source")
+        is_unnamed = volume.text("type") == "volume" and not volume.text("source") and target.is_absolute()
         shows_image = target.name == "node_modules" or not bound.isdisjoint(target.parents)
         if is_unnamed and not shows_image and not volume.flag("read_only"):
             name = "-".join(re.findall("[A-Za-z0-9]+", f"{key} {target}"))

@@ -34,6 +34,7 @@ class FakeMember:
         self.managers = ()
         self.error = self.removal = ""
         self.warnings: tuple[str, ...] = ()
+        self.join_progress = ""
         self.connected = True
         self.data_path = None
         self.manager = SimpleNamespace(members=range(managers), control="control") if managers else None

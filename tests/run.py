@@ -26,6 +26,7 @@ MAX_AFTER_STALLS = 12
 """The maximum number of second tries if the machine has stalled."""
 KERNEL_LOG = Path("/dev/kmsg")
 _LONGEST_MESSAGE = 8192
+_SHOWN_LINES = 20
 _STALL = re.compile(rb"soft lockup|workqueue lockup|detected (expedited )?stall")
 _REPORTED_AFTER = 150.0
 """The kernel reports a stall at most this time (s) after its beginning."""
@@ -66,6 +67,9 @@ class Failures:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
             self.tests.setdefault(report.nodeid, report)
+            # pytest reports failures at its end, which can be an hour later.
+            errors = [line for line in report.longreprtext.splitlines() if line.startswith("E ")]
+            print(f"\n{report.nodeid} has failed", *errors[:_SHOWN_LINES], sep="\n", flush=True)
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         self.is_final |= report.failed

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from core.host_addresses import SINCE, is_loopback, is_wildcard
 from core.model import Protocol, PublishMode, Service, ServiceSpec
 from core.settings.service import settings_of
-from manager.queries.tasks import replaces_tasks
+from manager.queries.tasks import is_running, replaces_tasks
 from manager.state.store import View
 
 _PAGE = 4096
@@ -47,9 +47,11 @@ def bypass_warnings(spec: ServiceSpec) -> Iterator[str]:
         )
 
 
-def protocol_warnings(spec: ServiceSpec, before: Service | None) -> Iterator[str]:
+def protocol_warnings(view: View, spec: ServiceSpec, before: Service | None) -> Iterator[str]:
     """Yield a warning for each port that gets another protocol, although its tasks stay. No check notices a mistake."""
     if before is None or replaces_tasks(before.spec.task, spec.task):
+        return
+    if not any(is_running(view, task) for task in view.tasks_of_service(before.id)):
         return
     earlier = {route.port: route.protocol for route in settings_of(before.spec).routes}
     for port, route in {route.port: route for route in settings_of(spec).routes}.items():

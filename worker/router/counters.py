@@ -123,7 +123,8 @@ def _server_row(row: Mapping[str, str]) -> Row:
         aborts=int(row["cli_abrt"]),
         unanswered=int(row["stot"]) - int(row["scur"]) - responses - failed_connections,
     )
-    is_refusing = row["status"].startswith("DOWN") and "refused" in row["last_chk"]
+    # A server that was removed and returns is "UP 1/3" until its next check, which can take as long as `inter`.
+    is_refusing = row["status"].startswith(("DOWN", "UP 1/")) and "refused" in row["last_chk"]
     return Row(counts, int(row["scur"]), int(row["rtime"]) * _MILLISECOND, is_refusing)
 
 

@@ -90,6 +90,8 @@ class Process:
         if old is None or self.needs_reload or config.needs_reload(old, layout, self._capacity, known):
             return False
         starting = list(config.starting_commands(old, layout, known))
+        if any(key in known and key not in old.servers for key in layout.servers):
+            self._activity = {}  # the row of a server that returns changes without any activity of its backend
         self.needs_reload = True  # if a command fails
         self._record(layout)
         await self._run(starting)

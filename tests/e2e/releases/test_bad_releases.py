@@ -50,9 +50,9 @@ def test_release_that_never_becomes_ready_gets_no_request_and_names_its_cause(sh
 def test_release_that_only_changes_a_route_to_a_wrong_port_is_reverted(shop: Shop) -> None:
     shop.deploy({"web": web("good")}, "--prune")
     tasks, wrong = shop.running(), web("good") | {"x-routes": [{"host": HOST, "port": 81}]}
-    output = shop.deploy({"web": wrong}, exit_code=1)
-    assert "leads to port 81" in output
-    assert (shop.releases()[0]["State"], shop.running()) == ("reverted", tasks)
+    for _ in range(2):  # the second time, the routers already know this server
+        assert "leads to port 81" in shop.deploy({"web": wrong}, exit_code=1)
+        assert (shop.releases()[0]["State"], shop.running()) == ("reverted", tasks)
     with shop.requests() as requests:
         requests.wait_for("good")
 

@@ -140,12 +140,12 @@ def warnings_about(request: web.Request, spec: ServiceSpec, before: Service | No
             *address_warnings(view, spec),
             *ambiguous_names.of_specs(view, [spec]),
             *engine_warnings(view, [spec]),
+            *protocol_warnings(view, spec, before),
         )
         if view is not None
         else ()
     )
-    of_change = (*autoscale_warnings(spec, before, after), *protocol_warnings(spec, before))
-    texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *of_change)
+    texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *autoscale_warnings(spec, before, after))
     known = _socket_notes(before.spec) if before is not None else ()
     notes = (note for note in _socket_notes(spec) if note not in known)
     return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in texts), *notes]
@@ -201,7 +201,8 @@ async def check(request: web.Request) -> web.Response:
         check_fixed_addresses(view, spec)
         check_features(view, spec, view.service_by_name(spec.name))
     unlikely = (text for spec in specs for text in unlikely_values(spec))
-    warnings = [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely]
+    protocols = (text for spec in specs for text in protocol_warnings(view, spec, view.service_by_name(spec.name)))
+    warnings = [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely, *protocols]
     return json_response(api.Warnings(Warnings=warnings))
 
 

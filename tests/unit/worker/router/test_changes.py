@@ -246,6 +246,17 @@ async def test_wrong_port_is_reported_without_any_request(node: RouterNode, hapr
         await eventually("the next report", lambda: node.traffic[-1].refusing == ())
 
 
+async def test_wrong_port_is_reported_at_once_if_it_returns_after_a_revert(node: RouterNode, haproxy: HAProxy):
+    right, wrong = await node.backend("task"), Backend("task", free_port())
+    await node.apply(service("web", [ROUTE], wrong))
+    await eventually("the report", lambda: node.traffic and node.traffic[-1].refusing == ("task",))
+    await node.apply(service("web", [ROUTE], right))
+    await asyncio.sleep(2)  # HAProxy then postpones the check of the removed server
+    assert node.traffic[-1].refusing == ()
+    await node.apply(service("web", [ROUTE], wrong))
+    assert node.traffic[-1].refusing == ("task",)
+
+
 async def test_link_in_place_of_a_socket_is_not_followed(tmp_path: Path, monkeypatch):
     monkeypatch.chdir(tmp_path)  # the path of a socket must be short
     (tmp_path / config.SOCKET_FOLDER).mkdir()

@@ -41,7 +41,7 @@ def own_restics() -> list[psutil.Process]:
 @pytest.mark.programs("restic")
 async def test_repository_is_created_only_for_a_backup(tmp_path):
     repository = Repository(str(tmp_path / "new/volume"), CREDENTIALS, tmp_path / "cache")
-    with pytest.raises(VolumeError, match="there is no repository: check the names"):
+    with pytest.raises(VolumeError, match="there is no repository: check the volume's name"):
         await repository.open()
     assert not (tmp_path / "new").exists()
     await repository.open(create=True)

@@ -60,6 +60,7 @@ END
 exec switch_root /root /lib/systemd/systemd --unit=command.service --show-status=no"""
 """None of this machine's services start. One of them would take minutes to empty /tmp."""
 _COMMAND = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
+export PYSWARM_TEST_LAB=254  # the guest sees the folders of the labs that other tests use meanwhile
 ip link set lo up
 echo 1 > /proc/sys/net/ipv4/ip_forward  # the namespace of Swarm's routing mesh inherits this
 (cd {folder} && {command})

@@ -113,7 +113,8 @@ def test_a_short_lived_certificate_is_renewed_under_load_and_outlasts_a_failed_r
             outcomes.append((response.status, response.error))
         return outcomes
 
-    with authority(cluster, lifetime=40) as pebble, ThreadPoolExecutor() as pool:
+    # The renewal begins at half of the lifetime. The other half must cover two failed checks and their backoff.
+    with authority(cluster, lifetime=80) as pebble, ThreadPoolExecutor() as pool:
         pebble.point(name, node.address)
         add_route(cluster, name)
         seen = {served(node, name, pebble)}

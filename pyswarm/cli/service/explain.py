@@ -11,6 +11,7 @@ from pyswarm.cli.parsing.options import Choice
 from pyswarm.cli.service.arguments import service_argument
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.texts.findings import NOTE, findings_of, indented, labelled
+from pyswarm.client.texts.reasons import reasons_of
 from pyswarm.common import api
 
 explain_format_option = click.option(
@@ -81,7 +82,7 @@ def _rows(nodes: Sequence[api.NodeVerdict], is_dry_run: bool) -> Iterator[tuple[
     """Yield one or more rows for each node. Only the first row has the node's name and number of tasks."""
     for node in nodes:
         number = node.get("Planned" if is_dry_run else "Tasks", 0)
-        reasons = [reason for objection in node["Objections"] for reason in objection["Reasons"]]
+        reasons = [reason.text for reason in reasons_of(node)]
         accepts = f"gets {number}" if is_dry_run and number else "can run another task"
         first, *rest = [*(reasons or [accepts]), *filter(None, [node.get("Failures")])]
         yield node["Hostname"], str(number), first

@@ -7,6 +7,9 @@ TAKE_OVER = "take-over"
 """The kernel forwards these ports to the service's tasks, even while another program has bound them."""
 
 TAKEN_OVER = "the ports are being taken over from Docker Swarm"
-"""Each node reports this as an error of the service's ports once it has applied TAKE_OVER. It never changes."""
+"""Each node reports this as an error of the service's ports once it has applied TAKE_OVER.
+
+Daemons compare the text, so it must not change.
+"""
 STILL_BOUND = f"{TAKEN_OVER}, and are still in use"
 """The report of a node whose relay cannot bind all these ports yet."""

@@ -168,7 +168,7 @@ def has_old_spec(view: View, task: Task, service: Service) -> bool:
         if difference is _Difference.MORE or node is None or not satisfies(node, wanted):
             return True
     if task.status.state < TaskState.RUNNING and changes_readiness_check(task.spec, wanted):
-        return True
+        return True  # its agent would keep checking the old port
     if task.status.state > TaskState.NEW and lacks_route_address(view, task, service):
         return True
     # The allocator has not assigned the ports of a NEW task yet.
@@ -176,7 +176,7 @@ def has_old_spec(view: View, task: Task, service: Service) -> bool:
 
 
 def changes_readiness_check(old: TaskSpec, new: TaskSpec) -> bool:
-    """Return whether a task must be replaced until it is ready, because its agent checks the old routes and ports."""
+    """Return whether `old` has a readiness check, and `new` has other routes or other ports to check."""
     own, wanted = settings_of(old), settings_of(new)
     return own.ready.ports is not None and (own.ready.ports, own.routes) != (wanted.ready.ports, wanted.routes)
 

@@ -41,7 +41,7 @@ def blocks() -> Iterator[str]:
         "engine. Any other path gets the status 404."
     )
     yield (
-        "`Swarm` in `/info` has two more fields: `JoinProgress` while a manager receives the cluster's state, and "
+        "`Swarm` in `/info` also has `JoinProgress` while a manager receives the cluster's state, and "
         "`HasSeveralAddresses` outside a cluster, if `init` needs `--advertise-addr`. During `pyswarm migrate move`, "
         "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports."
     )

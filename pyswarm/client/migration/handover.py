@@ -245,4 +245,5 @@ def takeover_on(node: api.Node, service: api.Service) -> api.PortTakeover | None
 
 
 def are_free(reports: Sequence[api.PortTakeover | None]) -> bool:
+    """Return whether no node reports that Swarm still holds a port of the service."""
     return all(report["IsFree"] for report in reports if report)

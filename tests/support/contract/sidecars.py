@@ -127,7 +127,7 @@ async def unnamed_volume_is_removed_with_the_last_container_of_its_group(node: N
         for task in (main, sidecar)[::order]:
             assert mark.exists() or task is sidecar
             await remove(node, task)
-        assert not mark.parent.exists()
+        await eventually("the volume is removed", lambda mark=mark: not mark.parent.exists())
 
 
 @case

@@ -9,6 +9,8 @@ from core.errors import FailedPrecondition, Unavailable
 from core.linux.filter_events import FilterEvents
 
 _LIBRARY = "libnftables.so.1"
+_LOCK = threading.Lock()
+"""One for the whole process: all contexts of the library share a list of interfaces, which each command frees."""
 
 
 class Nftables:
@@ -31,12 +33,12 @@ class Nftables:
             getattr(library, name).argtypes = [ctypes.c_void_p]
             getattr(library, name).restype = ctypes.c_char_p
         self._library = library
-        self._context = library.nft_ctx_new(0)
+        with _LOCK:
+            self._context = library.nft_ctx_new(0)
         if not self._context:
             raise Unavailable("cannot open a connection to nftables: the daemon needs the capability NET_ADMIN")
         library.nft_ctx_buffer_output(self._context)
         library.nft_ctx_buffer_error(self._context)
-        self._lock = threading.Lock()
 
     def run(self, commands: str) -> str:
         """Run `commands` in one transaction and return their output.
@@ -44,7 +46,7 @@ class Nftables:
         Raises FailedPrecondition after `close`, or with the kernel's message if a command fails. Then none of the
         commands has an effect.
         """
-        with self._lock:
+        with _LOCK:
             if self._context is None:  # libnftables would crash
                 raise FailedPrecondition("the connection to nftables is closed")
             failed = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
@@ -68,7 +70,7 @@ class Nftables:
         raise FailedPrecondition("nftables has sent no event for a change")
 
     def close(self) -> None:
-        with self._lock:
+        with _LOCK:
             if self._context:
                 self._library.nft_ctx_free(self._context)
                 self._context = None

@@ -57,6 +57,7 @@ _MESSAGES_PER_TIMEOUT = 4
 
 def run(config: DaemonConfig) -> int:
     """Run the daemon until SIGTERM or SIGINT. Return the process's exit status."""
+    faulthandler.enable(2)  # otherwise a crash in a C library would leave nothing in the log
     _raise_priority()
     _raise_file_limit()
     tune_interpreter()

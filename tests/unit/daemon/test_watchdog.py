@@ -1,4 +1,4 @@
-"""The daemon notifies systemd's watchdog only while its event loop runs."""
+"""The daemon notifies systemd's watchdog only while its event loop runs, and logs where it hangs or crashes."""
 
 import os
 import signal
@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from pyswarm.client.connection import Client
 from pyswarm.daemon.main import Watchdog
+from tests.support.processes import engineless_daemon
+from tests.support.waiting import wait_for
 
 DAEMON = """
 import asyncio, os, sys, time
@@ -46,6 +49,22 @@ def test_hanging_daemon_stops_notifying_and_prints_its_stack_when_it_is_ended(tm
                 daemon.send_signal(signal.SIGALRM)
             assert "in hang" in daemon.stderr.read()
     assert daemon.returncode == -signal.SIGALRM
+
+
+@pytest.mark.slow
+def test_crashing_daemon_prints_its_stack(tmp_path: Path) -> None:
+    client = Client(f"unix://{tmp_path}/socket")
+    command = [sys.executable, "-P", engineless_daemon.__file__, "host", "daemon", "--metrics-addr", ""]
+    command += ["--engine", f"unix://{tmp_path}/none", "--state-dir", "state", "--socket", client.socket_path]
+    with subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as daemon:
+        try:
+            wait_for("the daemon answers", client.is_up)
+        finally:
+            daemon.send_signal(signal.SIGSEGV)
+        log = daemon.stderr.read()
+    assert daemon.returncode == -signal.SIGSEGV
+    assert "Segmentation fault" in log
+    assert "pyswarm/daemon/main.py" in log
 
 
 async def test_watchdog_returns_at_once_without_systemd(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.tiers"]
-_LOG_LINES = 40
 
 # Disable Hypothesis's time limits, because tests must also pass on a slow machine.
 settings.register_profile("slow-machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -28,11 +27,9 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if call.excinfo is not None:
         signal.setitimer(signal.ITIMER_REAL, 0)
         if item.get_closest_marker("lab") and os.geteuid() == 0:
-            from tests.support.lab.cluster import CONFIG
+            from tests.support.lab.cluster import daemon_logs
 
-            for log in sorted(CONFIG.root.glob("*/log/pyswarm.log")):
-                lines = log.read_text(errors="replace").splitlines()[-_LOG_LINES:]
-                item.add_report_section(call.when, f"log of {log.parents[1].name}", "\n".join(lines))
+            item.add_report_section(call.when, "logs", daemon_logs())
 
 
 def pytest_collection_finish() -> None:

@@ -16,6 +16,7 @@ from threading import current_thread, main_thread
 from typing import Any
 
 import psutil
+import pytest
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
@@ -38,6 +39,7 @@ CONFIG = LabConfig(
     name=f"pstest{NUMBER}", root=Path(f"/var/lib/pyswarm-test{NUMBER}"), subnet=IPv4Network(f"10.213.{NUMBER}.0/24")
 )
 
+_LOG_LINES = 40
 _CALLS = (
     *(
         "ca",
@@ -339,8 +341,19 @@ def new_hosts(
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
         lab.up(managers, workers, hardened=hardened, native=native, disk_size=disk_size)
         yield Cluster(lab)
+    except (Exception, pytest.fail.Exception):
+        print(daemon_logs(), flush=True)  # the hosts are gone when pytest writes its report
+        raise
     finally:
         _remove(lab)
+
+
+def daemon_logs() -> str:
+    """Return the end of the log of each host's daemon."""
+    lines = []
+    for log in sorted(CONFIG.root.glob("*/log/pyswarm.log")):
+        lines += [f"== log of {log.parents[1].name}", *log.read_text(errors="replace").splitlines()[-_LOG_LINES:]]
+    return "\n".join(lines)
 
 
 def _remove(lab: Lab) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.lab.cluster import fetch
 from tests.support.lab.handovers import migrate
-from tests.support.lab.load import load_on
+from tests.support.lab.load import UNREPEATED_PORTS, load_on
 from tests.support.lab.swarm import both_clusters, web_service
 from tests.support.system.qemu import emulated, run_tests_in_qemu
 from tests.support.waiting import wait_for
@@ -26,7 +26,9 @@ def test_port_that_the_engine_holds_is_taken_over_without_a_failed_request() -> 
         cluster.pyswarm("m1", "service", "update", *flags, "site_web")
         addresses = [(host.address, PORT) for host in cluster.hosts]
         before = {wait_for("Swarm answers", lambda address=address: fetch(*address)) for address in addresses}
-        with load_on(addresses) as load:
+        # When a container with a port in mode host ends, the engine lists its connections in conntrack, and then
+        # deletes each. That would also delete a new connection from the same source port.
+        with load_on(addresses, UNREPEATED_PORTS) as load:
             wait_for("requests are sent", lambda: load.requests() > 50)
             migrate(cluster, "move", "site")
             sent = load.requests()

@@ -5,10 +5,12 @@ Each request uses a new connection, and every response is checked.
 
 import asyncio
 import multiprocessing
+import socket
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from itertools import cycle
 from multiprocessing.connection import Connection
 
 CLIENTS = 16
@@ -18,6 +20,8 @@ TIMEOUT = 20.0
 """Seconds for a whole request."""
 MOST_FAILURES = 20
 """The maximum number of recorded error messages."""
+UNREPEATED_PORTS = range(10_000, 32_768)
+"""With these source ports, the clients repeat none in the two minutes in which conntrack keeps a connection."""
 
 Address = tuple[str, int]
 
@@ -45,11 +49,14 @@ class Load:
 
 
 @contextmanager
-def load_on(addresses: Sequence[Address]) -> Iterator[Load]:
-    """Send GET / to the addresses in turn until the block ends, from CLIENTS clients at the same time."""
+def load_on(addresses: Sequence[Address], source_ports: Sequence[int] = (0,)) -> Iterator[Load]:
+    """Send GET / to the addresses in turn until the block ends, from CLIENTS clients at the same time.
+
+    The clients use the `source_ports` in turn. With 0, the kernel chooses a port.
+    """
     context = multiprocessing.get_context("spawn")
     here, there = context.Pipe()
-    process = context.Process(target=_run, args=(addresses, there), daemon=True)
+    process = context.Process(target=_run, args=(addresses, source_ports, there), daemon=True)
     process.start()
     load = Load(Seen(), here)
     try:
@@ -61,11 +68,11 @@ def load_on(addresses: Sequence[Address]) -> Iterator[Load]:
         process.join()
 
 
-def _run(addresses: Sequence[Address], pipe: Connection) -> None:
-    pipe.send(asyncio.run(_load(addresses, pipe)))
+def _run(addresses: Sequence[Address], source_ports: Sequence[int], pipe: Connection) -> None:
+    pipe.send(asyncio.run(_load(addresses, cycle(source_ports), pipe)))
 
 
-async def _load(addresses: Sequence[Address], pipe: Connection) -> Seen:
+async def _load(addresses: Sequence[Address], ports: Iterator[int], pipe: Connection) -> Seen:
     seen, stopped = Seen(), asyncio.Event()
 
     def listen() -> None:
@@ -75,27 +82,44 @@ async def _load(addresses: Sequence[Address], pipe: Connection) -> Seen:
             pipe.send(seen.requests)
 
     asyncio.get_running_loop().add_reader(pipe.fileno(), listen)
-    await asyncio.gather(*(_ask(addresses, number, seen, stopped) for number in range(CLIENTS)))
+    await asyncio.gather(*(_ask(addresses, ports, number, seen, stopped) for number in range(CLIENTS)))
     return seen
 
 
-async def _ask(addresses: Sequence[Address], number: int, seen: Seen, stopped: asyncio.Event) -> None:
+async def _ask(
+    addresses: Sequence[Address], ports: Iterator[int], number: int, seen: Seen, stopped: asyncio.Event
+) -> None:
     while not stopped.is_set():
         address = addresses[number % len(addresses)]
         number += 1
         seen.requests += 1
         try:
             async with asyncio.timeout(TIMEOUT):
-                seen.responses.add(await _get(*address))
+                seen.responses.add(await _get(*address, ports))
         except (OSError, TimeoutError, ValueError) as error:
             if len(seen.failures) < MOST_FAILURES:
                 seen.failures.append(f"{datetime.now(UTC):%H:%M:%S.%f} {address[0]}: {error!r}")
         await asyncio.sleep(PAUSE)
 
 
-async def _get(host: str, port: int) -> str:
+async def _connect(address: Address, source_ports: Iterator[int]) -> socket.socket:
+    client = socket.socket()
+    client.setblocking(False)
+    while source_port := next(source_ports):
+        with suppress(OSError):  # another program has this port
+            client.bind(("", source_port))
+            break
+    try:
+        await asyncio.get_running_loop().sock_connect(client, address)
+    except BaseException:
+        client.close()
+        raise
+    return client
+
+
+async def _get(host: str, port: int, source_ports: Iterator[int]) -> str:
     """Return the page at `/`. Raises OSError, or ValueError if the response is an error or incomplete."""
-    reader, writer = await asyncio.open_connection(host, port)
+    reader, writer = await asyncio.open_connection(sock=await _connect((host, port), source_ports))
     try:
         writer.write(f"GET / HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
         head, _, body = (await reader.read()).decode().partition("\r\n\r\n")

@@ -1,12 +1,13 @@
 """Run pytest, then repeat each failed test once, alone.
 
-Usage: python -m tests.run [--tries-used=N] [--first-try-counts] [pytest arguments]
+Usage: python -m tests.run [--tries-used=N] [--first-try-counts] [--progress=FILE] [pytest arguments]
 
 The run succeeds if every failed test passes at its second try. These tests are listed at the end, because each failure
 needs an explanation. After more than MAX_SECOND_TRIES failures there are no second tries, and the run fails. Failures
 do not count if the kernel reported a stall of the machine during the test: on a virtual machine, a stall can last for
 minutes, and then the tests of all workers fail. N is the number of second tries in an earlier part of the same run.
-With --first-try-counts, the run also fails if a test passes only at its second try."""
+With --first-try-counts, the run also fails if a test passes only at its second try.
+With --progress, a parallel run continues an interrupted run that wrote FILE. It fails if a test failed in that run."""
 
 import argparse
 import os
@@ -20,6 +21,8 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 import pytest
+
+from tests.progress import Progress
 
 MAX_SECOND_TRIES = 3
 MAX_AFTER_STALLS = 12
@@ -85,14 +88,29 @@ def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--tries-used", type=int, default=0)
     parser.add_argument("--first-try-counts", action="store_true")
+    parser.add_argument("--progress", type=Path)
     options, arguments = parser.parse_known_args(arguments)
+    if options.progress is None:
+        return _run(arguments, options)
+    progress = Progress(options.progress)
+    if progress.ended_before:
+        print(f"files that ended before the interruption: {len(progress.ended_before)}", flush=True)
+    exit_code = _run([*arguments, *(f"--ignore={file}" for file in progress.ended_before)], options, progress)
+    if exit_code == pytest.ExitCode.NO_TESTS_COLLECTED and progress.ended_before:
+        exit_code = 0
+    for test in progress.failed_before:
+        print(f"failed before the interruption: {test}")
+    return exit_code or int(bool(progress.failed_before))
+
+
+def _run(arguments: list[str], options: argparse.Namespace, *plugins: object) -> int:
     allowed = MAX_SECOND_TRIES - options.tries_used
     failures, stalls = Failures(), Stalls()
     with suppress(OSError):  # only root may read the kernel's log
         log = KERNEL_LOG.open("rb", buffering=0)
         log.seek(0, os.SEEK_END)
         threading.Thread(target=stalls.follow, args=(log,), daemon=True).start()
-    exit_code = int(pytest.main(["-p", "tests.strict", "-p", "tests.schedule", *arguments], plugins=[failures]))
+    exit_code = int(pytest.main(["-p", "tests.strict", "-p", "tests.schedule", *arguments], [failures, *plugins]))
     if exit_code != pytest.ExitCode.TESTS_FAILED or failures.is_final or not failures.tests:
         return exit_code
     counted = sum(not stalls.overlap(report) for report in failures.tests.values())

@@ -80,10 +80,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     yield
     if not hasattr(config, "workerinput"):
         return
-    sizes = Counter(map(_file, items))
-    ranks = {_file(item): FIRST.index(_SHARED) for item in items if "shared" in getattr(item, "fixturenames", ())}
+    sizes = Counter(file_of(item.nodeid) for item in items)
+    ranks = {
+        file_of(item.nodeid): FIRST.index(_SHARED) for item in items if "shared" in getattr(item, "fixturenames", ())
+    }
     ranks |= {file: rank for rank, file in enumerate(FIRST)}
-    items.sort(key=lambda item: (ranks.get(_file(item), len(FIRST)), -sizes[_file(item)], _file(item)))
+    order = {file: (ranks.get(file, len(FIRST)), -size, file) for file, size in sizes.items()}
+    items.sort(key=lambda item: order[file_of(item.nodeid)])
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
@@ -91,14 +94,14 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     seconds: Counter[str] = Counter()
     for report in chain.from_iterable(terminalreporter.stats.values()):
         if isinstance(report, pytest.TestReport):
-            seconds[_file(report)] += report.duration
+            seconds[file_of(report.nodeid)] += report.duration
     for file, total in seconds.most_common():
         if total >= _SLOW_SECONDS:
             terminalreporter.write_line(f"took {total:4.0f} s: {file}")
 
 
-def _file(test: pytest.Item | pytest.TestReport) -> str:
-    return test.nodeid.partition("::")[0]
+def file_of(test_id: str) -> str:
+    return test_id.partition("::")[0]
 
 
 @pytest.hookimpl(optionalhook=True)

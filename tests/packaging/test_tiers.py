@@ -42,7 +42,7 @@ def project(tmp_path: Path) -> Path:
     tmp_path.chmod(0o700)
     for folder in ("unit", "e2e"):
         (tmp_path / "tests" / folder).mkdir(parents=True)
-    for name in ("tiers.py", "run.py", "schedule.py", "strict.py", "unprivileged.py"):
+    for name in ("tiers.py", "run.py", "progress.py", "schedule.py", "strict.py", "unprivileged.py"):
         shutil.copy(TESTS / name, tmp_path / "tests")
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p tests.tiers -rA\n")
     (tmp_path / "tests/unit/test_a.py").write_text(UNIT)

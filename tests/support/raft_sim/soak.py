@@ -8,17 +8,16 @@ import logging
 import multiprocessing
 import os
 import signal
-import subprocess
 import sys
 import tempfile
 import traceback
-import zlib
 from collections import Counter
 from pathlib import Path
 from typing import Any
 
 import structlog
 
+from tests.progress import revision
 from tests.support.raft_sim.faults import KINDS
 from tests.support.raft_sim.fuzz import RULES, SEEDS_FOR_ALL_FAULTS, run_seed
 
@@ -32,7 +31,7 @@ def main(wanted: str) -> int:
     first, _, last = wanted.partition("-")
     seeds = range(int(first), int(last or first) + 1)
     FOLDER.mkdir(parents=True, exist_ok=True)
-    path = FOLDER / f"{_revision()}.jsonl"
+    path = FOLDER / f"{revision()}.jsonl"
     done = _done(path)
     left = [seed for seed in seeds if seed not in done]
     print(f"seeds {seeds[0]}-{seeds[-1]}: {len(left)} to run; progress is stored in {path}", flush=True)
@@ -95,15 +94,6 @@ def _summarize(results: list[Result]) -> int:
     if missing:
         print(f"these faults and rules never occurred: {missing}")
     return 1 if failed or (missing and len(results) >= SEEDS_FOR_ALL_FAULTS) else 0
-
-
-def _revision() -> str:
-    """Return the commit and a checksum of uncommitted changes. Changed code gets a new progress file."""
-    commit, changes = (
-        subprocess.run(["git", *asked], capture_output=True, check=False).stdout
-        for asked in (["rev-parse", "--short", "HEAD"], ["diff", "HEAD"])
-    )
-    return commit.decode().strip() + (f"-{zlib.crc32(changes):08x}" if changes else "")
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -36,7 +37,7 @@ mount -t tmpfs tmpfs /run
 export LISTEN_PID=$$ LISTEN_FDS=1
 exec dockerd --data-root "$DIR/data" --exec-root /run/docker --pidfile /run/docker.pid -H fd:// --log-level warn
 """
-_NEW_NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c"]
+_NEW_NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c"]
 
 
 class ActivatedEngine:
@@ -51,7 +52,10 @@ class ActivatedEngine:
         self.url = f"unix://{self.socket}"
         self._starts = folder / "starts"
         self._starts.touch()
-        command = [sys.executable, "-c", _ACTIVATOR, self.socket, self._starts, *_NEW_NAMESPACES, _ENGINE]
+        # `unshare` keeps the socket open for a moment after the engine's end, so it must count as a part of systemd.
+        unshare = folder / "systemd"
+        unshare.symlink_to(shutil.which("unshare"))
+        command = [sys.executable, "-c", _ACTIVATOR, self.socket, self._starts, unshare, *_NEW_NAMESPACES, _ENGINE]
         with (folder / "log").open("wb") as log:
             self._process = subprocess.Popen(command, env=os.environ | {"DIR": str(folder)}, stdout=log, stderr=log)
         wait_for("the socket exists", self.socket.exists)

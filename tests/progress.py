@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.schedule import file_of
-
 _ENDED, _FAILED = "ended", "failed"
 
 
@@ -45,6 +43,10 @@ class Progress:
     def _add(self, kind: str, name: str) -> None:
         with self._record.open("a") as record:
             record.write(f"{kind} {name}\n")
+
+
+def file_of(test_id: str) -> str:
+    return test_id.partition("::")[0]
 
 
 def revision() -> str:

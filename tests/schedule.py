@@ -11,6 +11,8 @@ from typing import Any
 
 import pytest
 
+from tests.progress import file_of
+
 _SLOW_SECONDS = 20
 _LAB = "tests/e2e/"
 _SHARED = "all other files that use the shared cluster"
@@ -98,10 +100,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for file, total in seconds.most_common():
         if total >= _SLOW_SECONDS:
             terminalreporter.write_line(f"took {total:4.0f} s: {file}")
-
-
-def file_of(test_id: str) -> str:
-    return test_id.partition("::")[0]
 
 
 @pytest.hookimpl(optionalhook=True)

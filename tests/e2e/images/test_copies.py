@@ -16,7 +16,7 @@ from pyswarm.client.images.upload import store_image
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.data.pushes import Build, build_of
-from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.project_stacks import Project
 from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
@@ -73,16 +73,23 @@ def test_images_outlive_the_builder(tmp_path: Path) -> None:
         wait_for("three copies", lambda: holders(images(cluster, "m2")[0]) == {"m2", "m3", "w1"}, timeout=60)
         assert blobs_on(cluster, "w1") == blobs_on(cluster, "m2")
 
+        # With nothing to delete, the clean-up would only read, and a leader answers reads until its lease ends.
+        cluster.pyswarm("m2", "service", "rm", "shop_web")
+        m2, everything = cluster.api("m2"), {"MinAge": 0, "Keep": 0}
+        wait_for(
+            "the image is unused",
+            lambda: m2.post("/pyswarm/images/prune", everything | {"DryRun": True})["ImagesDeleted"],
+        )
         cluster.host("m3").poweroff()
         with pytest.raises(PyswarmError, match=r"quorum|leader"):
-            cluster.api("m2").post("/pyswarm/images/prune", {"MinAge": 0, "Keep": 0})
+            m2.post("/pyswarm/images/prune", everything)
         assert blobs_on(cluster, "w1") == blobs_on(cluster, "m2") != set()
 
 
 @pytest.fixture(scope="class")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(1, 3) as found:
-        found.form("--dispatcher-heartbeat", "20s")
+        found.form(*LONG_HEARTBEAT)
         yield found
 
 

@@ -5,7 +5,6 @@ name refers to docs/raft.md.
 """
 
 import shutil
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,7 +12,7 @@ import pytest
 
 from raft.storage.frame import frame
 from tests.e2e.cluster.service_writer import ServiceWriter
-from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -28,7 +27,7 @@ def web() -> Iterator[Cluster]:
     with new_hosts(managers=3, workers=2) as hosts:
         for name in ("m1", "m2", "m3"):
             hosts.host(name).run("mount", "-t", "tmpfs", "-o", "size=40m,mode=700", "tmpfs", STATE)
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form(*LONG_HEARTBEAT)
         hosts.serve("web", TASKS, PORT)
         yield hosts
 
@@ -62,10 +61,7 @@ def test_S8_damaged_log_can_be_repaired_as_the_error_says(web: Cluster) -> None:
     wait_for(
         "the manager is unreachable", ignoring_errors(lambda: _manager_status(web, victim, other) == "unreachable")
     )
-    wait_for(
-        "the node still runs tasks as a worker",
-        ignoring_errors(lambda: web.nodes(other)[victim]["Status"]["State"] == "ready"),
-    )
+    web.check_runs_tasks(victim, other)
     assert web.containers(victim) == before
     web.pyswarm(other, "service", "create", "-d", "--name", "meanwhile", "--replicas", "0", "busybox")
 
@@ -105,19 +101,13 @@ def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> No
     wait_for(
         "the manager is unreachable", ignoring_errors(lambda: _manager_status(web, leader, other) == "unreachable")
     )
-    wait_for(
-        "the node still runs tasks as a worker",
-        ignoring_errors(lambda: web.nodes(other)[leader]["Status"]["State"] == "ready"),
-    )
+    web.check_runs_tasks(leader, other)
     assert set(before) <= set(web.containers(leader))
 
     web.stop_daemon(leader)
     host.start_daemon()
     web.wait_for_error(leader, "No space left on device")
-    wait_for(
-        "the node still runs tasks as a worker",
-        ignoring_errors(lambda: web.nodes(other)[leader]["Status"]["State"] == "ready"),
-    )
+    web.check_runs_tasks(leader, other)
     assert set(before) <= set(web.containers(leader))
 
     host.run("rm", f"{STATE}/filler")
@@ -178,33 +168,25 @@ def test_node_refuses_the_managers_of_another_cluster(two_clusters: Cluster) -> 
     two_clusters.stop_daemon("w1")
     (state / "node.json").write_text(saved)
     two_clusters.host("w1").start_daemon()
-    two_clusters.wait_ready(4, leader)
+    two_clusters.check_runs_tasks("w1", leader)
     wait_for("the node has no error", lambda: not two_clusters.error("w1"))
 
 
 def _settled_containers(cluster: Cluster, name: str) -> list[str]:
-    """Wait until all tasks run and none moves to another node, and return the host's containers.
+    """Wait until all tasks run on the cluster's nodes, and return the host's containers.
 
-    The previous test may have caused tasks to move.
+    The tasks of a node that has left move to other nodes.
     """
     leader = cluster.leader()
-    node_id = cluster.nodes(leader)[name]["ID"]
+    ids = {hostname: node["ID"] for hostname, node in cluster.nodes(leader).items()}
 
     def settled() -> tuple[list[str]] | None:
-        tasks, found = cluster.running("web", leader), cluster.containers(name)
-        expected = {task["Status"]["ContainerStatus"]["ContainerID"] for task in tasks if task["NodeID"] == node_id}
+        tasks = [task for task in cluster.running("web", leader) if task["NodeID"] in ids.values()]
+        expected = {task["Status"]["ContainerStatus"]["ContainerID"] for task in tasks if task["NodeID"] == ids[name]}
+        found = cluster.containers(name)
         return (found,) if len(tasks) == TASKS and set(found) == expected else None
 
-    def stays_settled() -> list[str] | None:
-        """Return the containers if they are the same after `SILENCE`.
-
-        In this time, the managers would detect a missing node and begin to move its tasks.
-        """
-        found = wait_for("all tasks run and match the containers", ignoring_errors(settled))
-        time.sleep(SILENCE)
-        return found if ignoring_errors(settled)() == found else None
-
-    return wait_for("no task moves to another node", stays_settled)[0]
+    return wait_for("all tasks run and match the containers", ignoring_errors(settled))[0]
 
 
 def _raft(cluster: Cluster, name: str) -> Path:

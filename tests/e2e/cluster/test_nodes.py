@@ -34,11 +34,12 @@ def test_metrics_are_served_on_localhost(web: Cluster) -> None:
 
 def test_containers_and_ports_survive_a_stopped_daemon(web: Cluster) -> None:
     before = web.containers("w1")
-    web.stop_daemon("w1")
-    assert web.containers("w1") == before
-    assert len(web.answers(web.host("w1"), PORT, 5)) == 5
-    web.host("w1").start_daemon()
-    web.wait_ready(5)
+    with web.long_heartbeat():
+        web.stop_daemon("w1")
+        assert web.containers("w1") == before
+        assert len(web.answers(web.host("w1"), PORT, 5)) == 5
+        web.start_daemons("w1")
+        web.check_runs_tasks("w1")
     assert web.containers("w1") == before
 
 

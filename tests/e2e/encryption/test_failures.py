@@ -12,7 +12,7 @@ import pytest
 from core.model.tunnels import PORT
 from core.ports import DATA_PATH_PORT
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import SERVER, Container, containers
 from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host, stream
 from tests.support.lab.encryption import MARKER, arrives, userspace_wireguard, vxlan_frame
@@ -45,7 +45,7 @@ def cluster() -> Iterator[Cluster]:
     with userspace_wireguard(), new_hosts(1, 2, hardened=["w1"]) as cluster:
         hidden = cluster.host("w2")
         hidden.run("sh", "-ec", NAT.format(address=hidden.address))
-        cluster.form("--dispatcher-heartbeat=20s", hosts=cluster.hosts[:2])  # a restart must not replace the tasks
+        cluster.form(*LONG_HEARTBEAT, hosts=cluster.hosts[:2])
         cluster.join("w2", "worker", AdvertiseAddr=hidden.address)
         cluster.wait_ready(3)
         assert not any(namespaces(host) for host in cluster.hosts)

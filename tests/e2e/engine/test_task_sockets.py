@@ -19,7 +19,7 @@ from identity.files import Locked
 from pyswarm.client.connection import Client
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.tools.dev.init import ENGINE_SOCKET
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
@@ -39,7 +39,7 @@ def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Return a manager and a worker. The worker was upgraded while it ran the services `old-*`."""
     with new_hosts(managers=1, workers=1) as cluster:
         cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path_factory.mktemp("release")), "w1")
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form(*LONG_HEARTBEAT)
         for host in cluster.hosts:
             host.run("ln", "-s", "docker.sock", SOURCES["link"])
             os.chown(host.path(ENGINE_SOCKET), 0, GROUP)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.init import ENGINE_SOCKET
-from tests.support.lab.cluster import PYSWARM, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, PYSWARM, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.native_hosts import create, ended, outcome
 from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
@@ -70,7 +70,7 @@ def restart(cluster: Cluster, name: str, *flags: str) -> None:
 def test_only_a_drained_node_changes_its_executor_and_no_task_starts_without_its_data() -> None:
     with new_hosts(1, 1) as cluster:
         w1 = cluster.host("w1")
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form(*LONG_HEARTBEAT)
         engine = {"DOCKER_HOST": f"unix://{w1.path(ENGINE_SOCKET)}"}  # the new executor lacks the old one's images
         push = (PYSWARM, "--host", cluster.api("m1").host, "image", "push", "busybox")
         subprocess.run(push, env=os.environ | engine, check=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import SERVE, SLOW_HEARTBEAT, Cluster, accepts, fetch, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, SERVE, Cluster, accepts, fetch, new_hosts
 from tests.support.servers.versions import PROJECT, RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
@@ -20,7 +20,7 @@ def mixed(tmp_path: Path) -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
         hosts.start_daemons("m1")
         hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "w1")
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form(*LONG_HEARTBEAT)
         yield hosts
 
 

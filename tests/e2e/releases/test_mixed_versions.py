@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, fetch, ignoring_errors, new_hosts
 from tests.support.lab.shop import SERVE, Shop, script, web, with_migration
 from tests.support.servers.versions import RELEASE_0_3, unpack
 from tests.support.waiting import wait_for
@@ -31,7 +31,7 @@ def test_each_client_deploys_to_each_cluster_and_an_upgrade_keeps_swarms_default
             return int(task["Spec"]["ContainerSpec"]["Env"][0].removeprefix("VERSION="))
 
         cluster.start_daemon_from(source, "m1")
-        cluster.form("--dispatcher-heartbeat", "20s")
+        cluster.form(*LONG_HEARTBEAT)
         for number in (1, 2):
             write(number)
             shop.run(*DEPLOY)
@@ -71,7 +71,7 @@ def test_release_waits_for_its_migration_and_is_reverted_on_a_worker_of_the_earl
 
     with new_hosts(managers=1, workers=1) as cluster:
         cluster.start_daemon_from(unpack(RELEASE_0_3, tmp_path / "released"), "w1")
-        cluster.form("--dispatcher-heartbeat", "20s")
+        cluster.form(*LONG_HEARTBEAT)
         shop = Shop(cluster, tmp_path)
         for version in "12":
             shop.deploy(services(version), "--rollback-on-failure")

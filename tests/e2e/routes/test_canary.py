@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from tests.support.lab.cluster import PYSWARM, Cluster, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, PYSWARM, Cluster, new_hosts
 from tests.support.lab.route_load import route_load
 from tests.support.lab.routes import compose_backend, curl_command
 from tests.support.ports import free_port
@@ -74,7 +74,7 @@ class Shop:
 def shop(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
     """The parameter has the numbers of managers and workers."""
     with new_hosts(*getattr(request, "param", (1, 1))) as cluster:
-        cluster.form("--dispatcher-heartbeat", "20s")  # a node stays ready while its daemon restarts
+        cluster.form(*LONG_HEARTBEAT)
         made = Shop(cluster, tmp_path_factory.mktemp("shop") / "stack.yml")
         assert made.deploy(STEPS, version="first")[0] == 0
         yield made

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.stacks.path_stacks import PROJECT, places, stack, write_project
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, new_hosts
 from tests.support.servers.versions import PROJECT as SOURCE
 from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
@@ -44,7 +44,7 @@ def test_stack_of_the_last_release_keeps_its_tasks(tmp_path: Path) -> None:
             cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path / host.name), host.name)
             write_project(host, db="./data:/data")
             host.path(DATA).mkdir()
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form(*LONG_HEARTBEAT)
         stack(m1, "deploy")
         (task,), (home,) = cluster.wait_running("shop_db", 1), places(cluster, "shop_db", 1)
         for host in (m1, w1):

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.routes import compose_backend, wait_for_status
 from tests.support.lab.stored_images import layer_of, push, runnable
 from tests.support.lab.volumes import volumes
@@ -27,7 +27,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=2) as hosts:
         for name in ("m1", "w1"):
             hosts.start_daemon_from(source, name)
-        hosts.form("--dispatcher-heartbeat", "20s", hosts=hosts.hosts[:2])  # a node stays ready during its restart
+        hosts.form(*LONG_HEARTBEAT, hosts=hosts.hosts[:2])
         yield hosts
 
 

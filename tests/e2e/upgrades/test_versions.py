@@ -12,7 +12,7 @@ import pytest
 
 from core.errors import PyswarmError
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.load import load_on
 from tests.support.servers.versions import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASES, unpack
 from tests.support.waiting import wait_for
@@ -32,7 +32,7 @@ def released(tmp_path: Path) -> Iterator[Cluster]:
     with new_hosts(managers=3, workers=1) as hosts:
         for name, release in VERSIONS.items():
             hosts.start_daemon_from(sources[release], name)
-        hosts.form("--dispatcher-heartbeat", "20s")  # under load, a daemon may need half a minute to restart
+        hosts.form(*LONG_HEARTBEAT)
         yield hosts
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from pyswarm.tools.dev import Host, LabError
 from tests.support.data.file_trees import MEGABYTE, describe, fill, mapped, overwrite_secretly
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, LONG_HEARTBEAT, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.databases import Database, create_postgres, postgres_cluster
 from tests.support.lab.moves import catch, copy_folder, data_folder, inspect, limited, receives, wait_for_end
 from tests.support.lab.volumes import wait_for_explanation
@@ -104,7 +104,7 @@ def test_move_works_after_an_update_without_published_ports(tmp_path: Path) -> N
     with new_hosts(1, 1) as cluster:
         for host in cluster.hosts:
             cluster.start_daemon_from(source, host.name)
-        cluster.form("--dispatcher-heartbeat", "20s")
+        cluster.form(*LONG_HEARTBEAT)
         flags = ("--name", "app", "--mount", f"source={NAME},target=/data", "--stop-grace-period", "0s", *HOST_NETWORK)
         cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "9999")
         for host in cluster.hosts:

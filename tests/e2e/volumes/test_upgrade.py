@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.databases import create_postgres, load_postgres
 from tests.support.lab.volumes import containers_of, node_of, power_on, replacing_task, volumes, wait_for_explanation
 from tests.support.servers.versions import RELEASE_0_2, unpack
@@ -21,7 +21,7 @@ def released(tmp_path: Path) -> Iterator[Cluster]:
         load_postgres(cluster)
         for host in cluster.hosts:
             cluster.start_daemon_from(source, host.name)
-        cluster.form("--dispatcher-heartbeat", "20s")  # under load, a daemon may need half a minute to restart
+        cluster.form(*LONG_HEARTBEAT)
         yield cluster
 
 

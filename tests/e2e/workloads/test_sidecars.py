@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -12,7 +11,7 @@ from typing import Any, NamedTuple
 import psutil
 import pytest
 
-from tests.support.lab.cluster import PYSWARM, SILENCE, SLOW_HEARTBEAT, Cluster, end, fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, end, fetch, ignoring_errors, new_hosts
 from tests.support.lab.load import load_on
 from tests.support.lab.native_hosts import leftovers
 from tests.support.lab.stored_images import layer_of, push, runnable
@@ -273,10 +272,8 @@ def test_killed_sidecar_restarts_alone_and_killed_main_task_with_it(cluster: Clu
 @pytest.fixture
 def long_heartbeat(cluster: Cluster) -> Iterator[None]:
     """Keep a node ready during two restarts in a row. If it counted as down, its tasks would be replaced."""
-    cluster.pyswarm("m1", "update", "--dispatcher-heartbeat", "20s")
-    time.sleep(SILENCE / 2)  # the next heartbeat sets the longer deadline
-    yield
-    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
+    with cluster.long_heartbeat():
+        yield
 
 
 @pytest.mark.nightly

@@ -61,7 +61,9 @@ _CALLS = (
 HOST_NETWORK = ("--network", "host")
 """For services whose network does not matter: containers without a network of their own take half the CPU time."""
 SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
-"""Keeps a node ready while its daemon restarts on a slow machine."""
+"""Keeps a busy node ready, for tests that may wait until a node is down."""
+LONG_HEARTBEAT = ("--dispatcher-heartbeat", "20s")
+"""Keeps a node ready, and its tasks in place, while its daemon restarts. Under load, that may take half a minute."""
 SWARM_POLICY = ("--release-policy", "swarm", "--release-history", "0")
 """The settings of an upgraded cluster, with which deployments are quick. Tests of `safe` give their own flags."""
 SILENCE = 10.0
@@ -209,6 +211,16 @@ class Cluster:
 
         return wait_for(f"{count} running tasks of {service}", ignoring_errors(enough))
 
+    def check_runs_tasks(self, name: str, manager: str = "m1") -> None:
+        """Run a job on the node `name`, and remove it. A node may be shown as ready while its daemon is stopped."""
+        job = ("--name", "probe", "--mode", "replicated-job", "--constraint", f"node.hostname=={name}", *HOST_NETWORK)
+        self.pyswarm(manager, "service", "create", "--detach", *job, "busybox", "true")
+        wait_for(
+            f"a job completes on {name}",
+            ignoring_errors(lambda: "complete" in {task["Status"]["State"] for task in self.tasks("probe", manager)}),
+        )
+        self.pyswarm(manager, "service", "rm", "probe")
+
     def answers(self, host: Host, port: int, count: int) -> set[str]:
         """Send requests until there are `count` different responses."""
         seen: set[str] = set()
@@ -243,6 +255,16 @@ class Cluster:
             f"the daemon on {name} has ended",
             lambda: not any(" daemon" in c for c in self.host(name).processes().values()),
         )
+
+    @contextmanager
+    def long_heartbeat(self) -> Iterator[None]:
+        """Replace `SLOW_HEARTBEAT` with `LONG_HEARTBEAT` for the duration of the context."""
+        self.pyswarm("m1", "update", *LONG_HEARTBEAT)
+        time.sleep(SILENCE / 2)  # the next heartbeat sets the longer deadline
+        try:
+            yield
+        finally:
+            self.pyswarm("m1", "update", *SLOW_HEARTBEAT)
 
     def follower(self) -> str:
         leader = self.leader()

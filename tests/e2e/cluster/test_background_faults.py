@@ -13,6 +13,8 @@ from tests.support.lab.routes import compose_backend, wait_for_status
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+OF_THE_SESSION = {"worker.session.session:Session._write", "manager.dispatcher.servicer:_read"}
+"""The functions whose tasks are replaced when a node reports a fault, because it registers again to do so."""
 
 
 def deploy(cluster: Cluster, file: Path, version: str) -> None:
@@ -67,8 +69,12 @@ def test_error_in_the_router_ends_no_other_part(tmp_path: Path) -> None:
         assert of_router
         for function in sorted(of_router):
             fail_and_recover(daemon, function, lasting)
-        assert others <= daemon.tasks()
         wait_for_warning(cluster, "m1")
+        wait_for(
+            "the node has reported the fault",
+            lambda: "InjectedError" in cluster.nodes()["m1"]["Status"].get("Message", ""),
+        )
+        assert functions(others - daemon.tasks()) <= OF_THE_SESSION
         deploy(cluster, tmp_path / "stack.yml", "second")
 
 

@@ -373,6 +373,17 @@ def _has_completed_as_meant(tx: Transaction, service: Service, task: Task, slot:
     )
 
 
+def has_succeeded_after_pause(tx: Transaction, service_id: str, now: int) -> bool:
+    """Return whether a failed try has paused the update of a service that runs once, and later tries have completed."""
+    service = tx.service(service_id)
+    if service is None or state_of(service) is not UpdateState.PAUSED or not (slots := tx.slots(service_id)):
+        return False
+    return all(
+        any(not is_dirty(tx, task, service) and _has_completed_as_meant(tx, service, task, slot, now) for task in slot)
+        for slot in slots.values()
+    )
+
+
 def _is_disconnected(node: Node | None) -> bool:
     return node is not None and node.status.state is NodeState.UNKNOWN and node.spec.availability is Availability.ACTIVE
 

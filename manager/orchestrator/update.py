@@ -19,7 +19,7 @@ from core.model import (
 )
 from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled
-from manager.orchestrator.rollout import OrderedRollout, Rollout
+from manager.orchestrator.rollout import OrderedRollout, Rollout, has_succeeded_after_pause
 from manager.orchestrator.sidecar_updates import include_sidecars
 from manager.orchestrator.update_status import (
     HALTED,
@@ -91,6 +91,8 @@ class UpdateSupervisor:
         item = event.object
         if isinstance(item, Task):
             self._update_slot(tx, main_task_of(tx, item).service_id, slot_of(item), now)
+            if item.status.state is TaskState.COMPLETE and has_succeeded_after_pause(tx, item.service_id, now):
+                self._services.add(item.service_id)
         elif isinstance(item, Service):
             if event.kind is EventKind.DELETE:
                 self._rollouts.pop(item.id, None)
@@ -187,6 +189,8 @@ class UpdateSupervisor:
             return  # the rollout still has to stop old tasks once their replacements run
         begins = rollout.dirty or rollout.overlapping or (rollout.retried and state is UpdateState.UNKNOWN)
         if state in HALTED or not (rolling or begins):
+            if has_succeeded_after_pause(tx, service_id, now):
+                finish(tx, service, now)
             del self._rollouts[service_id]
         elif failed is not None:
             fail(tx, service, failed, now)

@@ -5,11 +5,12 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.model import FailureAction, NetworkSpec, Readiness, ReadyState, SecretSpec, TaskState
+from core.model import FailureAction, NetworkSpec, Readiness, ReadyState, SecretSpec, TaskState, UpdateState
 from core.settings.labels import STACK
 from core.settings.releases import NO_LIMIT, Cause, Revert, Spared, State
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import of_service
+from manager.queries.finding import Severity
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
 from tests.unit.manager.control.releases.shop import Shop
 
@@ -50,6 +51,27 @@ def test_failed_migration_changes_no_dependent(
         assert shop.serving("web") == old
     messages = [finding.message for finding in of_service(shop.store, shop.named("migrate"), shop.now)]
     assert "migrate has not completed, and gets no further task because release 3 has ended" in messages
+
+
+@pytest.mark.parametrize("changes_leader", [False, True])
+@pytest.mark.parametrize("is_release", [False, True])
+def test_migration_that_succeeds_at_its_second_try_leaves_no_error(is_release: bool, changes_leader: bool) -> None:
+    shop = Shop(changes_leader=changes_leader)
+    shop.deploy(migration("m:1", retries=True), server("web", "web:1", after="migrate"))
+    shop.update(shop.named("migrate").id, migration("m:99", retries=True))  # a rolling update replaces this task
+    shop.run(8)
+    if is_release:
+        shop.send(migration("m:9", retries=True), server("web", "web:2", after="migrate"))
+    else:
+        shop.update(shop.named("migrate").id, migration("m:9", retries=True))
+    shop.run(3)
+    (first_try,) = shop.serving("migrate")
+    shop.report(first_try, TaskState.FAILED, 1)
+    shop.run(60)
+    assert release_of(shop, 1 + is_release).state == State.SUCCEEDED
+    assert shop.started.count(("migrate", "m:9")) == 2
+    assert shop.named("migrate").update_status.state is UpdateState.COMPLETED
+    assert {finding.severity for finding in of_service(shop.store, shop.named("migrate"), shop.now)} == {Severity.NOTE}
 
 
 def test_task_that_never_starts_is_reverted_after_ten_minutes_and_the_old_task_stays() -> None:

@@ -11,63 +11,84 @@ from core.errors import PyswarmError
 from core.text import printable
 from pyswarm.cli.output.hints import set_hint_flags, with_hint_flags
 from pyswarm.cli.parsing.commands import Group, Lazy
+from pyswarm.cli.parsing.help_pages import FIRST_EXAMPLES, write_examples
 from pyswarm.cli.parsing.usage import ERROR, explain
 from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET, HOST_VARIABLE
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C."""
 
-COMMANDS: Lazy = {
-    "check": ("pyswarm.cli.machine.check", "check", "Check whether this machine can join a cluster"),
-    "init": ("pyswarm.cli.cluster.swarm", "init", "Initialize a cluster"),
-    "join": ("pyswarm.cli.cluster.swarm", "join", "Join a cluster as a worker or manager"),
-    "leave": ("pyswarm.cli.cluster.swarm", "leave", "Leave the cluster"),
-    "update": ("pyswarm.cli.cluster.swarm", "update", "Update the cluster's settings"),
-    "join-token": ("pyswarm.cli.cluster.swarm", "join_token", "Manage join tokens"),
-    "ca": ("pyswarm.cli.cluster.ca", "authority", "Display and rotate the root certificate"),
-    "unlock": ("pyswarm.cli.cluster.unlock", "unlock", "Unlock this manager"),
-    "unlock-key": ("pyswarm.cli.cluster.unlock", "unlock_key", "Manage the unlock key"),
-    "swarm": ("pyswarm.cli.cluster.swarm", "swarm", "Manage the cluster (init, join, leave, update, ca and more)"),
-    "migrate": ("pyswarm.cli.migrate", "migrate", "Migrate from a Docker Swarm on the same machines"),
-    "context": ("pyswarm.cli.context", "context", "Manage contexts, which name remote clusters"),
-    "node": ("pyswarm.cli.node", "node", "Manage nodes"),
-    "network": ("pyswarm.cli.network", "network", "Manage networks"),
-    "volume": ("pyswarm.cli.volume", "volume", "Manage the volumes of services"),
-    "image": ("pyswarm.cli.image", "image", "Manage the images that the cluster stores"),
-    "path": ("pyswarm.cli.volume.paths", "path", "Manage the paths on the nodes that services mount"),
-    "cert": ("pyswarm.cli.cert", "cert", "Manage the certificates of routes"),
-    "secret": ("pyswarm.cli.secrets_configs", "secret", "Manage secrets"),
-    "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
-    "service": ("pyswarm.cli.service", "service", "Manage services"),
-    "route": ("pyswarm.cli.route", "route", "Show the routes of services"),
-    "router": ("pyswarm.cli.router", "router", "Manage the router, which serves the routes of services"),
-    "exec": ("pyswarm.cli.task.exec", "execute", "Run a command in a task's container on any node"),
-    "cp": ("pyswarm.cli.task.copy", "copy", "Copy files to or from a task's container on any node"),
-    "stack": ("pyswarm.cli.stack", "stack", "Manage stacks"),
-    "task": ("pyswarm.cli.service.explain", "task", "Show why tasks are pending"),
-    "port-forward": ("pyswarm.cli.task.port_forward", "port_forward", "Forward local ports to a task on any node"),
-    "backup": ("pyswarm.cli.cluster.backup", "backup", "Write the cluster's state to an encrypted file"),
-    "restore": ("pyswarm.cli.cluster.backup", "restore", "Start a cluster from a backup"),
-    "dashboard": ("pyswarm.cli.monitoring.dashboard", "dashboard", "Show and change the cluster in a browser"),
-    "explain": ("pyswarm.cli.monitoring.explain", "explain", "Show what needs attention in the cluster"),
-    "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
-    "stats": ("pyswarm.cli.monitoring.stats", "stats", "Show the live resource use of services, tasks and nodes"),
-    "metrics": (
-        "pyswarm.cli.monitoring.metrics",
-        "metrics",
-        "Print a dashboard for Grafana, or alert rules for Prometheus",
-    ),
-    "system": ("pyswarm.cli.monitoring.system", "system", "Show events and information"),
-    "info": ("pyswarm.cli.monitoring.system", "info", "Show this node and its cluster"),
-    "version": ("pyswarm.cli.monitoring.system", "version", "Show the versions of the command and the daemon"),
-    "daemon": ("pyswarm.cli.machine.daemon", "daemon", "Run the daemon in the foreground"),
-    "raft": ("pyswarm.cli.cluster.raft", "raft", "Inspect the Raft log of a stopped manager"),
-    "dev": ("pyswarm.cli.machine.dev", "dev", "Run several test hosts on this machine"),
-    "completion": ("pyswarm.cli.parsing.completion", "completion", "Print a shell's completion script"),
+_SECTIONS: dict[str, Lazy] = {
+    "Deploy": {
+        "stack": ("pyswarm.cli.stack", "stack", "Deploy compose files, and manage their releases"),
+        "service": ("pyswarm.cli.service", "service", "Manage, scale and debug single services"),
+        "secret": ("pyswarm.cli.secrets_configs", "secret", "Manage secrets"),
+        "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
+        "route": ("pyswarm.cli.route", "route", "Show the host names of services"),
+        "cert": ("pyswarm.cli.cert", "cert", "Manage the HTTPS certificates of routes"),
+        "image": ("pyswarm.cli.image", "image", "Manage the images that the cluster stores"),
+        "network": ("pyswarm.cli.network", "network", "Manage networks"),
+    },
+    "Inspect and debug": {
+        "explain": ("pyswarm.cli.monitoring.explain", "explain", "Show what needs attention in the cluster"),
+        "dashboard": ("pyswarm.cli.monitoring.dashboard", "dashboard", "Show and change the cluster in a browser"),
+        "stats": ("pyswarm.cli.monitoring.stats", "stats", "Show the live resource use of services, tasks and nodes"),
+        "exec": ("pyswarm.cli.task.exec", "execute", "Run a command in a task's container on any node"),
+        "cp": ("pyswarm.cli.task.copy", "copy", "Copy files to or from a task's container on any node"),
+        "port-forward": ("pyswarm.cli.task.port_forward", "port_forward", "Forward local ports to a task on any node"),
+        "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
+        "info": ("pyswarm.cli.monitoring.system", "info", "Show this node and its cluster"),
+    },
+    "Data": {
+        "volume": ("pyswarm.cli.volume", "volume", "Manage, move and back up volumes"),
+        "path": ("pyswarm.cli.volume.paths", "path", "Manage the paths on the nodes that services mount"),
+        "backup": ("pyswarm.cli.cluster.backup", "backup", "Write the cluster's state to an encrypted file"),
+        "restore": ("pyswarm.cli.cluster.backup", "restore", "Start a cluster from a backup"),
+    },
+    "Cluster": {
+        "init": ("pyswarm.cli.cluster.swarm", "init", "Create a cluster, here or through SSH"),
+        "node": ("pyswarm.cli.node", "node", "Add, drain and remove nodes"),
+        "context": ("pyswarm.cli.context", "context", "Manage contexts, which name remote clusters"),
+        "join": ("pyswarm.cli.cluster.swarm", "join", "Join a cluster as a worker or manager"),
+        "join-token": ("pyswarm.cli.cluster.swarm", "join_token", "Manage join tokens"),
+        "leave": ("pyswarm.cli.cluster.swarm", "leave", "Leave the cluster"),
+        "update": ("pyswarm.cli.cluster.swarm", "update", "Change the cluster's settings"),
+        "router": ("pyswarm.cli.router", "router", "Configure the router, and Let's Encrypt"),
+        "migrate": ("pyswarm.cli.migrate", "migrate", "Migrate from a Docker Swarm on the same machines"),
+    },
+    "This machine": {
+        "check": ("pyswarm.cli.machine.check", "check", "Check whether this machine can join a cluster"),
+        "daemon": ("pyswarm.cli.machine.daemon", "daemon", "Run the daemon in the foreground"),
+        "dev": ("pyswarm.cli.machine.dev", "dev", "Run several test hosts on this machine"),
+        "completion": ("pyswarm.cli.parsing.completion", "completion", "Print a shell's completion script"),
+        "version": ("pyswarm.cli.monitoring.system", "version", "Show the versions of the command and the daemon"),
+    },
+    "Rarely needed": {
+        "ca": ("pyswarm.cli.cluster.ca", "authority", "Show and rotate the root certificate of the nodes"),
+        "unlock": ("pyswarm.cli.cluster.unlock", "unlock", "Unlock this manager"),
+        "unlock-key": ("pyswarm.cli.cluster.unlock", "unlock_key", "Manage the unlock key"),
+        "metrics": ("pyswarm.cli.monitoring.metrics", "metrics", "Print a Grafana dashboard, or Prometheus alerts"),
+        "task": ("pyswarm.cli.service.explain", "task", "Show why tasks are pending"),
+        "raft": ("pyswarm.cli.cluster.raft", "raft", "Inspect the Raft log of a stopped manager"),
+        "swarm": ("pyswarm.cli.cluster.swarm", "swarm", "Docker's names for init, join, leave, update, ca and more"),
+        "system": ("pyswarm.cli.monitoring.system", "system", "Docker's names for events and info"),
+    },
 }
+COMMANDS: Lazy = {name: entry for section in _SECTIONS.values() for name, entry in section.items()}
 _LOCAL_COMMANDS = ("check", "daemon", "dev", "raft")
 """They act on this machine."""
 _COMMANDS_WITHOUT_DAEMON = ("completion", "context", "metrics")
+
+
+class _MainGroup(Group):
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the first examples, the commands in their sections, and the options."""
+        write_examples(formatter, FIRST_EXAMPLES)
+        width = max(map(len, COMMANDS))
+        for heading, commands in _SECTIONS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), text) for name, (_, _, text) in commands.items()])
+        click.Command.format_options(self, ctx, formatter)
 
 
 @click.pass_context
@@ -117,12 +138,13 @@ version_option = click.option(
     callback=_print_version,
     help="Print the version and exit.",
 )
-cli = Group(
+cli = _MainGroup(
     "pyswarm",
     COMMANDS,
     callback=_connect,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     help="A container orchestrator with Docker Swarm's simplicity.",
+    epilog="`pyswarm COMMAND --help` shows a command's flags and examples.",
 )
 host_option(cli)
 context_option(cli)

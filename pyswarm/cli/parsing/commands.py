@@ -9,7 +9,8 @@ import click
 from click.shell_completion import CompletionItem
 
 from core.errors import InvalidArgument
-from pyswarm.cli.parsing.help_pages import write_epilog
+from pyswarm.cli.parsing.flag_sections import in_sections
+from pyswarm.cli.parsing.help_pages import command_name, write_epilog
 from pyswarm.cli.parsing.usage import TooManyArguments, UnknownCommand
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.inputs.fields import parse_bool
@@ -50,6 +51,13 @@ class Command(click.Command):
         if ctx.args and not ctx.resilient_parsing:
             raise TooManyArguments("", ctx)
         return rest
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        flags = [param for param in self.get_params(ctx) if isinstance(param, click.Option)]
+        for heading, options in in_sections(command_name(ctx), flags).items():
+            if rows := [row for option in options if (row := option.get_help_record(ctx))]:
+                with formatter.section(heading):
+                    formatter.write_dl(rows)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the filter keys and examples of this command at the end of its help."""

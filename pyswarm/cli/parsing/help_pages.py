@@ -1,15 +1,23 @@
-"""The end of a command's help: its filters and examples.
+"""The examples and filters in the help of commands.
 
 EXAMPLES and FILTERS are indexed by command, without the words `pyswarm`, `swarm` and `system`.
 """
 
+from collections.abc import Iterable
+
 import click
 
+FIRST_EXAMPLES = (
+    "pyswarm init --ssh root@192.0.2.1    # create a cluster on this host",
+    "pyswarm stack deploy                 # deploy the compose file in this folder",
+    "pyswarm explain                      # show what needs attention",
+)
 EXAMPLES = {
     "check": ["pyswarm check", "pyswarm check 192.0.2.1"],
     "init": ["pyswarm init --advertise-addr 192.0.2.1", "pyswarm init --ssh root@192.0.2.1"],
     "migrate copy": ["pyswarm migrate copy", "pyswarm migrate copy --with-registry-auth"],
     "context create": ["pyswarm context create shop ssh://root@192.0.2.1 ssh://root@192.0.2.2 ssh://root@192.0.2.3"],
+    "context use": ["pyswarm context use shop"],
     "context update": ["pyswarm context update --host-rm ssh://root@192.0.2.1 --host-add ssh://root@192.0.2.4 shop"],
     "node add": [
         "pyswarm node add root@192.0.2.4 root@192.0.2.5",
@@ -24,6 +32,8 @@ EXAMPLES = {
     "dashboard": ["pyswarm dashboard", "pyswarm dashboard --read-only --port 9000"],
     "exec": ["pyswarm exec web", "pyswarm exec -it web.3 sh", "pyswarm exec -i db psql < dump.sql"],
     "cp": ["pyswarm cp web:/app/media ./media", "pyswarm cp dump.sql db.1:/tmp/", "pyswarm cp web:/etc - > etc.tar"],
+    "explain": ["pyswarm explain", "pyswarm explain --all --filter stack=shop"],
+    "info": ["pyswarm info"],
     "events": ["pyswarm events --since 1h --filter type=service"],
     "port-forward": [
         "pyswarm port-forward db 15432:5432",
@@ -33,6 +43,8 @@ EXAMPLES = {
     "metrics grafana": ["pyswarm metrics grafana > pyswarm.json"],
     "metrics alerts": ["pyswarm metrics alerts > alerts.yml"],
     "node ls": ["pyswarm node ls --filter role=manager"],
+    "node inspect": ["pyswarm node inspect --pretty w1"],
+    "node ps": ["pyswarm node ps w1"],
     "node update": [
         "pyswarm node update --availability drain w1",
         "pyswarm node update --availability drain --move-volumes w1",
@@ -74,6 +86,10 @@ EXAMPLES = {
         "pyswarm router update --http-port 8080 --no-tls --trusted-proxy 192.0.2.0/24",
         "pyswarm router update --global --image haproxy:3.2",
     ],
+    "route ls": ["pyswarm route ls --filter stack=shop"],
+    "cert ls": ["pyswarm cert ls"],
+    "cert root": ["pyswarm cert root > root.pem"],
+    "secret ls": ["pyswarm secret ls --filter name=shop_"],
     "secret create": ["pyswarm secret create db-password password.txt", "pwgen 32 1 | pyswarm secret create key -"],
     "secret update": ["pyswarm secret update db-password new-password.txt"],
     "config create": ["pyswarm config create nginx.conf ./nginx.conf"],
@@ -95,15 +111,29 @@ EXAMPLES = {
     ],
     "service scale": ["pyswarm service scale web=5 api=2"],
     "service ls": ["pyswarm service ls --filter label=team=shop --format '{{.Name}} {{.Replicas}}'"],
+    "service explain": ["pyswarm service explain web"],
+    "service inspect": ["pyswarm service inspect --pretty web"],
+    "service promote": ["pyswarm service promote web"],
+    "service rm": ["pyswarm service rm web"],
+    "service rollback": ["pyswarm service rollback web"],
     "service history": ["pyswarm service history --since 3h web"],
     "service ps": ["pyswarm service ps --filter desired-state=running web"],
     "service logs": ["pyswarm service logs --follow --tail 100 web"],
     "service rebalance": ["pyswarm service rebalance --start-first web"],
     "stack deploy": [
-        "pyswarm stack deploy -c docker-compose.yml shop",
-        "pyswarm stack deploy -c docker-compose.yml --prune -m 'Add coupons' shop",
-        "pyswarm stack deploy -c docker-compose.yml --pull --builder node shop",
+        "pyswarm stack deploy",
+        "pyswarm stack deploy -c compose.yml --prune -m 'Add coupons' shop",
+        "pyswarm stack deploy --pull --builder node",
     ],
+    "stack plan": ["pyswarm stack plan --prune"],
+    "stack cancel": ["pyswarm stack cancel shop"],
+    "stack config": ["pyswarm stack config -c compose.yml -c production.yml"],
+    "stack explain": ["pyswarm stack explain shop"],
+    "stack ls": ["pyswarm stack ls"],
+    "stack ps": ["pyswarm stack ps --no-trunc shop"],
+    "stack releases": ["pyswarm stack releases shop"],
+    "stack rm": ["pyswarm stack rm shop"],
+    "stack services": ["pyswarm stack services shop"],
     "stack rollback": ["pyswarm stack rollback shop", "pyswarm stack rollback --run-jobs shop 5"],
     "stack run": [
         "pyswarm stack run shop_web python manage.py createsuperuser",
@@ -141,13 +171,22 @@ FILTERS = {
 }
 
 
+def command_name(ctx: click.Context) -> str:
+    """Return the key of the command in the tables of this module."""
+    return ctx.command_path.partition(" ")[2].removeprefix("swarm ").removeprefix("system ")
+
+
 def write_epilog(ctx: click.Context, formatter: click.HelpFormatter) -> None:
     """Write the filters and examples of the command in `ctx`, if it has any."""
-    name = ctx.command_path.partition(" ")[2].removeprefix("swarm ").removeprefix("system ")
+    name = command_name(ctx)
     if name in FILTERS:
         with formatter.section("Filters"):
             formatter.write_text(FILTERS[name])
     if name in EXAMPLES:
-        with formatter.section("Examples"):
-            for example in EXAMPLES[name]:
-                formatter.write(f"{'':>{formatter.current_indent}}{example}\n")
+        write_examples(formatter, EXAMPLES[name])
+
+
+def write_examples(formatter: click.HelpFormatter, examples: Iterable[str]) -> None:
+    with formatter.section("Examples"):
+        for example in examples:
+            formatter.write(f"{'':>{formatter.current_indent}}{example}\n")

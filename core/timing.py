@@ -1,7 +1,7 @@
 """All times that depend on the size of the cluster. Clusters of every size use the same algorithms.
 
 `timing` returns the leader's times. The leader sends two of them to the agents, and `AgentTiming` derives the agents'
-other times from these two. docs/scaling.md has a table.
+other times from these two. docs/internals/scaling.md has a table.
 """
 
 from typing import NamedTuple

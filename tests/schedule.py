@@ -22,6 +22,7 @@ FIRST = (
     "tests/e2e/migration/test_ports.py",
     "tests/e2e/native/test_emulated_debian.py",
     "tests/e2e/examples/test_examples.py",
+    "tests/e2e/examples/test_guides.py",
     "tests/e2e/cluster/test_recovery.py",
     # These files share a cluster, and the first one creates it. They follow one another, because a file with hosts of
     # its own removes the shared cluster.

@@ -1,4 +1,4 @@
-"""The certificates of routes. docs/routes.md describes the behaviour."""
+"""The certificates of routes. docs/reference/routes.md describes the behaviour."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,7 @@
 """Images that the cluster stores, and what managers and nodes tell each other about them.
 
 Managers store only this description. The data is in the blob stores of the holders. Times are nanoseconds since the
-epoch; sizes are bytes. docs/images.md describes the behaviour.
+epoch; sizes are bytes. docs/reference/images.md describes the behaviour.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""The settings and the keys of the router, which serves the services' routes. docs/routes.md describes them."""
+"""The settings and the keys of the router, which serves the services' routes (docs/reference/routes.md)."""
 
 from dataclasses import dataclass, field
 

@@ -1,6 +1,6 @@
 """Volumes that the cluster keeps track of, and what managers and nodes tell each other about them.
 
-Times are nanoseconds since the epoch; 0 means none. Sizes are bytes. docs/volumes.md describes the behaviour.
+Times are nanoseconds since the epoch; 0 means none. Sizes are bytes. docs/reference/volumes.md describes the behaviour.
 """
 
 from collections.abc import Mapping

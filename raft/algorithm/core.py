@@ -1,6 +1,6 @@
 """Adapts the Raft library pysyncobj. raft.algorithm.hooks lists the private names that this module uses.
 
-S5-S10 and L6 are defects of pysyncobj (see docs/raft.md).
+S5-S10 and L6 are defects of pysyncobj (see docs/internals/raft.md).
 """
 
 import zlib

@@ -1,7 +1,7 @@
 """Corrects the messages of the Raft library pysyncobj.
 
-docs/raft.md describes the defects S1-S11 and L1-L6. The rules come from Ongaro's thesis: PreVote (9.6), CheckQuorum
-(6.2), ReadIndex (6.4) and leases (6.4.1).
+docs/internals/raft.md describes the defects S1-S11 and L1-L6. The rules come from Ongaro's thesis: PreVote (9.6),
+CheckQuorum (6.2), ReadIndex (6.4) and leases (6.4.1).
 """
 
 from collections import Counter

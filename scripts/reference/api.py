@@ -9,7 +9,7 @@ from scripts.reference.markdown import code, escaped, table
 
 _INTRO = """# API
 
-The daemon serves HTTP on the [socket](../sockets.md) `/run/pyswarm/pyswarm.sock`:
+The daemon serves HTTP on the [socket](docker-clients.md) `/run/pyswarm/pyswarm.sock`:
 
     curl --unix-socket /run/pyswarm/pyswarm.sock http://localhost/pyswarm/services/web/findings
 
@@ -32,7 +32,7 @@ def blocks() -> Iterator[str]:
     yield (
         "pyswarm serves these routes itself. Parameters and responses are those of the "
         "[Docker Engine API](https://docs.docker.com/reference/api/engine/), with a few "
-        "[differences](../docker-differences.md)."
+        "[differences](docker-differences.md)."
     )
     yield _by_noun(route for route in ROUTES if route not in own)
     yield (

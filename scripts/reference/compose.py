@@ -11,10 +11,11 @@ from scripts.reference.markdown import code, table
 _INTRO = """# Compose file reference
 
 What `pyswarm stack deploy` does with each key of the [Compose
-Specification](https://github.com/compose-spec/compose-spec). [Stacks](../stacks.md) describes the commands.
+Specification](https://github.com/compose-spec/compose-spec). [Stacks](stacks.md) describes the commands.
 
-- **used**: the key takes effect. A flag in the description is the equivalent of [`service
-  create`](commands.md#pyswarm-service-create), or of the `create` command of the network, secret or config.
+A flag in a description is the equivalent of [`service create`](commands.md#pyswarm-service-create), or of the `create`
+command of the network, secret or config. A key takes effect unless it has one of these marks:
+
 - **ignored**: the command prints a warning, and deploys the stack without the key.
 - **refused**: the command prints an error with the key's file and line, and changes nothing. So does a key that is not
   on this page.
@@ -74,17 +75,18 @@ def blocks() -> Iterator[str]:
         parents = [item for item in found if path.startswith(f"{item}.") and found[item][0] != "used"]
         assert parents, f"describe {path} in pyswarm/client/compose/keys.toml"
         nested[parents[0]].append(path.removeprefix(f"{parents[0]}."))
-    rows: dict[str, list[tuple[str, str, str]]] = {section: [] for section in ("", *_SECTIONS)}
+    rows: dict[str, list[tuple[str, str]]] = {section: [] for section in ("", *_SECTIONS)}
     for path, children in nested.items():
         section, _, key = path.partition(".*.")
         section, key = (section, key) if key else ("", path)
         treatment, text = found[path]
         more = f"{text.rstrip('.')}. Nested keys: {code(*children)}" if children else text
-        rows[section].append((code(key), treatment, more))
+        if text != "the keys below":
+            rows[section].append((code(key), more if treatment == "used" else f"**{treatment}**: {more}"))
     yield _INTRO
     for section, of_section in rows.items():
         yield f"## {section.capitalize() or 'Top level'}"
-        yield table(("key", "treatment", "details"), of_section)
+        yield table(("key", "effect"), of_section)
     yield "## Refused values"
     yield "`docker compose config` accepts these values. pyswarm refuses them, with their file and line."
     yield table(("value", "reason"), _REFUSED_VALUES)

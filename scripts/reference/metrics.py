@@ -23,7 +23,7 @@ from worker.usage.sample import Machine, Sample
 _INTRO = """# Metrics
 
 Each daemon serves `/metrics` in Prometheus's text format, on the address in `pyswarm daemon --metrics-addr`.
-[Monitoring](../monitoring.md) describes the dashboard and the alert rules. Besides the metrics below, each daemon has
+[A guide](../guides/monitoring.md#alerts) sets up the alerts. Besides the metrics below, each daemon has
 the standard `process_` metrics of its own process."""
 
 

@@ -3,7 +3,7 @@
 Reading the folder must raise a PyswarmError or return the written data. Only the last entries may be missing, as after
 a crash.
 
-docs/raft.md describes the defects S8 and S9.
+docs/internals/raft.md describes the defects S8 and S9.
 """
 
 import os

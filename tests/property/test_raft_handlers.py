@@ -1,6 +1,6 @@
 """Sends random bytes to Raft's gRPC handlers, from a member and from a manager that is no member.
 
-docs/raft.md describes the defects S9 and S11.
+docs/internals/raft.md describes the defects S9 and S11.
 """
 
 import asyncio

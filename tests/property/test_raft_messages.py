@@ -1,6 +1,6 @@
 """Random Raft messages. A member may refuse them or stop with an error, but its log stays readable.
 
-pyswarm corrects the defects S9 and S11 of the Raft library pysyncobj; see docs/raft.md.
+pyswarm corrects the defects S9 and S11 of the Raft library pysyncobj; see docs/internals/raft.md.
 """
 
 import tempfile

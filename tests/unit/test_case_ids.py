@@ -1,4 +1,4 @@
-"""docs/swarm-behaviour.md describes Docker Swarm in numbered statements.
+"""docs/internals/swarm-behaviour.md describes Docker Swarm in numbered statements.
 
 Each statement's id is in the name of a test, or the page explains why the statement has no test.
 """
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 TESTS = Path(__file__).resolve().parents[1]
-PAGE = TESTS.parent / "docs/swarm-behaviour.md"
+PAGE = TESTS.parent / "docs/internals/swarm-behaviour.md"
 
 STATEMENTS = {
     "SCH": 25,

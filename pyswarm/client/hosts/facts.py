@@ -37,7 +37,7 @@ _NEEDED = (
 )
 _NATIVE_PROGRAMS = ("conmon", "crun", "runc", "podman", "skopeo", "tini")
 """Each is in the package of its name. runc is for the cgroups that crun refuses."""
-_BY_HAND = "install the Docker Engine and pyswarm by hand (see docs/installation.md), and run this command again"
+_BY_HAND = "install the Docker Engine and pyswarm by hand (see Installation in the manual), and run this command again"
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""Migration from a Docker Swarm that runs on the same machines (docs/migration.md).
+"""Migration from a Docker Swarm that runs on the same machines (docs/reference/migration.md).
 
 This package is a client of both clusters, and has no journal. A stopped service keeps its replicas and ports in one
 label, in Swarm as in pyswarm (`pyswarm/client/stopping.py`). So each step is one update, and a service's phase follows

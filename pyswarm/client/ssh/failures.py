@@ -12,7 +12,7 @@ _ADVICE = {
     "Could not resolve hostname": "Check the host name.",
     "Connection refused": (
         "Check that an SSH server runs on the host, and the port. If it worked a moment ago, a firewall may limit "
-        "logins, as `ufw limit ssh` does: wait 30 s, and let commands share one login (see docs/remote.md)."
+        "logins, as `ufw limit ssh` does: wait 30 s, and let commands share one login (see docs/reference/remote.md)."
     ),
     "timed out": "Check that the host is on, and that no firewall blocks SSH.",
     "No route to host": "Check that the host is on.",

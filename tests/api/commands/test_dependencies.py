@@ -2,7 +2,7 @@
 
 Only the pyswarm command can create new versions of a secret or config.
 
-The id API_04 refers to docs/swarm-behaviour.md.
+The id API_04 refers to docs/internals/swarm-behaviour.md.
 """
 
 import base64

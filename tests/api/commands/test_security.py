@@ -1,6 +1,6 @@
 """Autolock and the root certificate, with the docker command, the pyswarm command and plain HTTP.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Jobs with the docker command and the pyswarm command.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import pytest

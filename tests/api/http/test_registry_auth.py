@@ -1,6 +1,6 @@
 """Registry credentials of a service: they are stored for the nodes, and no response contains them.
 
-The id UPD_02 refers to docs/swarm-behaviour.md.
+The id UPD_02 refers to docs/internals/swarm-behaviour.md.
 """
 
 import base64

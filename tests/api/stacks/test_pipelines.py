@@ -1,4 +1,4 @@
-"""Runs the CI pipelines in docs/releases.md. The pipelines deploy the first stack file in docs/stacks.md."""
+"""Runs the CI pipelines in docs/guides/ci.md, with the compose file on that page."""
 
 import asyncio
 import os
@@ -14,12 +14,12 @@ import yaml
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fakes.fake_node import FakeNode
 
-PAGES = "\n".join((Path(__file__).parents[3] / "docs" / name).read_text() for name in ("stacks.md", "releases.md"))
-EXAMPLES = [dedent(text) for text in re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", PAGES, re.MULTILINE)]
+PAGE = (Path(__file__).parents[3] / "docs/guides/ci.md").read_text()
+EXAMPLES = [dedent(text) for text in re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", PAGE, re.MULTILINE)]
 
 
 def example(text: str) -> str:
-    """Return the pages' only example that contains `text`."""
+    """Return the page's only example that contains `text`."""
     (found,) = (each for each in EXAMPLES if text in each)
     return found
 
@@ -56,12 +56,11 @@ async def test_documented_pipelines_deploy_and_undo_new_versions(
     await node.init(InitRequest())
     assert node.cluster is not None
     store = node.cluster.store
-    stack = yaml.safe_load(example("image: my/shop:"))
+    stack = yaml.safe_load(example("image: registry"))
     for service in stack["services"].values():
         # By default, a deployment waits 5 s to verify that new tasks are stable.
         service.setdefault("deploy", {})["update_config"] = {"monitor": "10ms"}
-    (tmp_path / "shop.yml").write_text(yaml.safe_dump(stack))
-    (tmp_path / "password.txt").write_text("secret")
+    (tmp_path / "compose.yml").write_text(yaml.safe_dump(stack))
     jobs = scripts()
 
     async def image_after(job: str, **environment: str) -> str:
@@ -70,7 +69,7 @@ async def test_documented_pipelines_deploy_and_undo_new_versions(
         assert service is not None
         return service.spec.task.container.image
 
-    assert await image_after("gitlab", CI_COMMIT_SHORT_SHA="first") == "my/shop:first"
-    assert await image_after("jenkins", GIT_COMMIT="second") == "my/shop:second"
-    assert await image_after("github", GITHUB_SHA="third") == "my/shop:third"
-    assert await image_after("undo") == "my/shop:second"
+    assert await image_after("gitlab", CI_COMMIT_SHORT_SHA="first") == "registry.example.com/shop:first"
+    assert await image_after("jenkins", GIT_COMMIT="second") == "registry.example.com/shop:second"
+    assert await image_after("github", GITHUB_SHA="third") == "registry.example.com/shop:third"
+    assert await image_after("undo") == "registry.example.com/shop:second"

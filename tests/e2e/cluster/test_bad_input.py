@@ -1,7 +1,7 @@
 """Tests nodes with a damaged log, another cluster's state or a full disk.
 
 The error must say how to repair the node. The cluster and the node's containers must keep running. The id S8 in a test
-name refers to docs/raft.md.
+name refers to docs/internals/raft.md.
 """
 
 import shutil

@@ -1,6 +1,6 @@
 """Daemons whose clocks jump, and nodes with expired certificates. TLS uses the machine's clock, which does not jump.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import sys

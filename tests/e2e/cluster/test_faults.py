@@ -2,7 +2,7 @@
 
 The network fails in one or both directions.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import os

@@ -1,6 +1,6 @@
 """Five hosts form a cluster, with valid and invalid tokens and addresses.
 
-CA_02 refers to docs/swarm-behaviour.md.
+CA_02 refers to docs/internals/swarm-behaviour.md.
 """
 
 import pytest

@@ -1,7 +1,7 @@
 """Tests nodes whose daemon, engine or address changes, nodes that are drained, promoted, demoted or removed, and nodes
 that leave.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Tests the recovery from the loss of managers on real hosts, with the commands of docs/administration.md."""
+"""Tests the recovery from the loss of managers on real hosts, with the commands of docs/reference/administration.md."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from tests.support.lab.cluster import Cluster, accepts, fetch, ignoring_errors, 
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
-MANUAL = Path(__file__).parents[3] / "docs/administration.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/administration.md"
 PORT = 8080
 
 

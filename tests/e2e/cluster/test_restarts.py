@@ -1,6 +1,6 @@
 """Tests nodes that restart, and managers whose port is in use or whose address is unreachable.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import os

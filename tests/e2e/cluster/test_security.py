@@ -1,6 +1,6 @@
 """Tests the rotation of the root certificate, and autolock, on simulated hosts under load.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import threading

@@ -1,6 +1,6 @@
 """Tasks that run as containers of a real engine. test_executor_contract.py has what holds for every executor.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

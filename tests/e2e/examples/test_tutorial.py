@@ -1,55 +1,18 @@
-"""Runs the commands of docs/tutorial.md on simulated hosts, and compares their output with the page.
-
-The packages that the page installs are there already; tests/packaging tests the installation.
-"""
+"""Runs the commands of docs/tutorial.md on simulated hosts, and compares their output with the page."""
 
 import re
 import shlex
-from dataclasses import dataclass
+import subprocess
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.support.lab.cluster import CONFIG, Cluster, new_hosts
-from tests.support.waiting import wait_for
+from tests.support.manual import DOCS, SHELL, Step, read_steps
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
-PAGE = Path(__file__).parents[3] / "docs/tutorial.md"
 TOKEN = "SWMTKN-1-..."
-
-
-@dataclass(frozen=True)
-class Step:
-    """A block of commands, and the output that the page shows for it."""
-
-    hosts: list[str]
-    """Empty for the machine that runs the hosts."""
-    commands: str
-    output: str
-    repeat: bool
-    exit_code: int
-
-    def is_shown_in(self, output: str) -> bool:
-        """Return whether `output` has the page's lines in their order. `...` matches any text within a line."""
-        lines = (" ".join(line.split()) for line in output.splitlines())
-        patterns = (".*".join(map(re.escape, " ".join(line.split()).split("..."))) for line in self.output.splitlines())
-        return all(any(re.fullmatch(pattern, line) for line in lines) for pattern in patterns)
-
-
-def read_steps(text: str) -> list[Step]:
-    text = text.replace("10.213.77.", str(CONFIG.subnet).removesuffix("0/24"))
-    blocks = re.findall(r"```sh\n# on ([^\n]+)\n(.*?)```\n(?:```text\n(.*?)```)?", text, re.DOTALL)
-    assert 2 * len(blocks) + 2 * sum(bool(output) for *_, output in blocks) == text.count("```"), "a block is malformed"
-    return [
-        Step(
-            hosts=re.findall(r"m\d", heading.partition(";")[0]),
-            commands=re.sub(r"^apt .*\n", "", commands, flags=re.MULTILINE),
-            output=output,
-            repeat="repeat" in heading,
-            exit_code=int(code[1]) if (code := re.search(r"exit code (\d)", heading)) else 0,
-        )
-        for heading, commands, output in blocks
-    ]
 
 
 class Reader:
@@ -61,31 +24,25 @@ class Reader:
         self._token = TOKEN
 
     def follow(self, step: Step) -> None:
-        if not step.hosts:
-            program, group, *arguments = shlex.split(step.commands)
+        hosts = re.findall(r"m\d", step.comment.partition(";")[0])
+        if not hosts:
+            program, group, *arguments = shlex.split(step.text)
             assert (program, group) == ("pyswarm", "dev")
             self._cluster.dev(*arguments)
-        for host in step.hosts:
-            if step.repeat:
-                wait_for(f"{step.commands} shows {step.output}", lambda host=host: not self._problem(step, host))
-            else:
-                assert not (problem := self._problem(step, host)), problem
+        for host in hosts:
+            step.check(partial(self._run, step.text, host))
 
-    def _problem(self, step: Step, host: str) -> str:
-        """Run the step on the host. Return an empty string if it ends as the page says, else what happened."""
-        script = f"exec 2>&1; cd {self._folder}\n{step.commands.replace(TOKEN, self._token)}"
-        done = self._cluster.host(host).run("bash", "-e", "-o", "pipefail", "-c", script, check=False, timeout=180)
-        output = done.stdout.decode()
-        print(f"{host}# {step.commands}{output}")  # pytest shows this after a failure
-        if token := re.search(r"SWMTKN-\S+", output):
+    def _run(self, commands: str, host: str) -> "subprocess.CompletedProcess[bytes]":
+        script = f"exec 2>&1; cd {self._folder}\n{commands.replace(TOKEN, self._token)}"
+        done = self._cluster.host(host).run(*SHELL, script, check=False, timeout=180)
+        if token := re.search(r"SWMTKN-\S+", done.stdout.decode()):
             self._token = token[0]
-        if done.returncode == step.exit_code and step.is_shown_in(output):
-            return ""
-        return f"{host}# {step.commands}exit code {done.returncode}, output:\n{output}\nthe page shows:\n{step.output}"
+        return done
 
 
 def test_tutorial_works_as_written(tmp_path: Path) -> None:
-    tutorial, _, appendix = PAGE.read_text().partition("\n## Without Docker Hub")
+    page = (DOCS / "tutorial.md").read_text().replace("10.213.77.", str(CONFIG.subnet).removesuffix("0/24"))
+    tutorial, _, appendix = page.partition("\n## Without Docker Hub")
     create_hosts, *steps = read_steps(tutorial)
     with new_hosts(managers=3, workers=0) as cluster:
         reader = Reader(cluster, tmp_path)

@@ -33,7 +33,7 @@ COMPARED = {
 }
 SAME = None
 TABLE: list[tuple[Question, str, str | None]] = [
-    # The question, pyswarm's reply, and Docker Swarm's reply. docs/docker-differences.md lists the differences.
+    # The question, pyswarm's reply, and Docker Swarm's reply (see docs/reference/docker-differences.md).
     (Question("web"), "vip", SAME),
     (Question("web."), "vip", SAME),
     (Question("WeB"), "vip", SAME),

@@ -1,6 +1,6 @@
 """Frozen and disconnected Raft members: no acknowledged write is lost, and no read is stale.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Tests Raft members with a full disk, an incomplete log or a damaged log.
 
-pyswarm corrects the defect S8 of the Raft library pysyncobj; see docs/raft.md.
+pyswarm corrects the defect S8 of the Raft library pysyncobj; see docs/internals/raft.md.
 """
 
 import re

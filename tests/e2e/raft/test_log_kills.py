@@ -1,6 +1,6 @@
 """No acknowledged write is lost if Raft members are killed and their disks lose unsynced data.
 
-The ids S8 and S9 in test names refer to docs/raft.md. The id RFT_03 refers to docs/swarm-behaviour.md.
+The ids S8 and S9 in test names refer to docs/internals/raft.md, and RFT_03 to docs/internals/swarm-behaviour.md.
 """
 
 import os

@@ -20,6 +20,7 @@ import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.lab.cluster import SLOW_HEARTBEAT, fetch
+from tests.support.manual import has_lines
 from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import laptop, machines
 from tests.support.waiting import wait_for
@@ -44,10 +45,12 @@ BACKUPS = "/srv/backups"
 
 
 def first_screen(addresses):
-    """Return the README's first commands, with the machines' addresses."""
-    text = (PROJECT / "README.md").read_text().split("\n\n")[2]
-    text = text.replace("root@192.0.2.1", "root@m1").replace("root@192.0.2.2", "root@w1")
-    return [shlex.split(line, comments=True) for line in text.replace("192.0.2.2", addresses["w1"]).splitlines()]
+    """Return the README's first commands with the machines' addresses, and the output that it shows."""
+    lines = re.search(r"(?s)```console\n(.*?)```", (PROJECT / "README.md").read_text())[1]
+    lines = lines.replace("root@192.0.2.1", "root@m1").replace("root@192.0.2.2", "root@w1")
+    lines = lines.replace("192.0.2.2", addresses["w1"]).splitlines()
+    commands = [shlex.split(line[2:], comments=True) for line in lines if line.startswith("$ ")]
+    return commands, "\n".join(line for line in lines if not line.startswith("$ "))
 
 
 def new_host(machines, name):
@@ -106,7 +109,7 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
         pyswarm("node", "update", "--availability", "drain", "w1")
         warnings = laptop.pyswarm("-H", "ssh://root@w1", "leave").stderr
         wait_for("the node is removed", lambda: laptop.run("node", "rm", "w1").exit == 0, 180)
-        manual = (PROJECT / "docs/installation.md").read_text()
+        manual = (PROJECT / "docs/reference/installation.md").read_text()
         w1.run("sh", "-ec", re.search(rf"(?s)\n\n(    {first_words}.*?)\n\n", manual)[1], input=b"y\n")
         remains = w1.run("find", "/", "/run", "-xdev", "-name", "*pyswarm*", "-prune").stdout.split()
         assert not [path for path in remains if not path.startswith(("/var/lib/docker/", "/run/lock/", "/root/"))]
@@ -114,7 +117,7 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
 
     package = build_package()
     m1, w1 = (new_host(machines, name) for name in ("m1", "w1"))
-    install, init, add, cd, deploy, curl = first_screen(machines.addresses)
+    (install, init, add, cd, deploy, curl), shown = first_screen(machines.addresses)
 
     tools = {"UV_TOOL_DIR": str(tmp_path / "uv"), "UV_TOOL_BIN_DIR": str(laptop.folder / "bin"), "UV_SYSTEM_CERTS": "1"}
     subprocess.run(
@@ -134,9 +137,10 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
     assert "the Docker Engine starts containers" in w1.run("pyswarm", "check").stdout
     assert "io.containerd.snapshotter" in w1.run("docker", "info").stdout
     m1.run("docker", "import", "-", "busybox", input=built_from_busybox())  # the machines reach no registry
-    pyswarm(*deploy[1:], cwd=PROJECT / cd[1])
+    deployed = laptop.pyswarm(*deploy[1:], cwd=PROJECT / cd[1], stderr=subprocess.STDOUT).stdout
     page = (PROJECT / cd[1] / "www/index.html").read_text().strip()
     assert subprocess.check_output([*curl, "-s", "--noproxy", "*"], text=True).strip() == page
+    assert has_lines(deployed + page, shown), deployed
 
     project, root = tmp_path / "shop", tmp_path / "root.pem"
     shutil.copytree(PROJECT / cd[1], project)

@@ -109,7 +109,7 @@ async def test_browser_accepts_the_names_once_it_trusts_the_roots(
 
 
 def trust(home: Path, *roots: Path) -> None:
-    """Add roots to the store of the user's Chromium, as docs/routes.md describes it."""
+    """Add roots to the store of the user's Chromium, as docs/reference/routes.md describes it."""
     store = home / ".pki/nssdb"
     store.mkdir(parents=True, exist_ok=True)
     for root in roots:

@@ -1,6 +1,6 @@
 """Jobs and a rebalance on five hosts, with real containers and the real docker command.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections import Counter

@@ -1,6 +1,6 @@
 """Tests secrets and configs on simulated hosts with real daemons: in containers, on disks, and during updates.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import os

@@ -1,6 +1,6 @@
 """Tests events, logs, `docker exec`, `port-forward`, the history of a service and the dashboard on five hosts.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

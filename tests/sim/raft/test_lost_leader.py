@@ -1,7 +1,7 @@
 """A crashed leader is replaced quickly. Broken connections alone do not cause a change of leader.
 
-pyswarm corrects the defect L1 of the Raft library pysyncobj; see docs/raft.md. The id RFT_01 refers to
-docs/swarm-behaviour.md.
+pyswarm corrects the defect L1 of the Raft library pysyncobj; see docs/internals/raft.md. The id RFT_01 refers to
+docs/internals/swarm-behaviour.md.
 """
 
 from pathlib import Path

@@ -1,6 +1,6 @@
 """pyswarm corrects defects of the Raft library pysyncobj. If a correction is disabled, the defect returns.
 
-docs/raft.md explains the ids of the defects.
+docs/internals/raft.md explains the ids of the defects.
 """
 
 from pathlib import Path

@@ -1,7 +1,7 @@
 """Patches that disable pyswarm's corrections of the Raft library pysyncobj.
 
-Tests use them to show that a scenario or the fuzz test fails without the correction. docs/raft.md lists the corrected
-defects with their ids.
+Tests use them to show that a scenario or the fuzz test fails without the correction. docs/internals/raft.md lists
+the corrected defects with their ids.
 """
 
 from collections.abc import Callable, Iterator

@@ -1,7 +1,7 @@
 """Scenarios for defects of the Raft library pysyncobj.
 
 These scenarios run only with pyswarm's members, not with unmodified pysyncobj. Each name begins with the id of a
-defect in docs/raft.md. The scenario raises Violation if the members have this defect.
+defect in docs/internals/raft.md. The scenario raises Violation if the members have this defect.
 """
 
 from dataclasses import replace

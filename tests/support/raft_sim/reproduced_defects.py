@@ -1,7 +1,7 @@
 """Scenarios for the defects that were reproduced with the unmodified Raft library pysyncobj.
 
 A scenario raises Violation if the members have the defect. The scenario's name begins with the defect's id in
-docs/raft.md.
+docs/internals/raft.md.
 """
 
 from collections.abc import Callable

@@ -2,7 +2,7 @@
 
 gRPC has four kinds of call: the request and the response can each be one message or a stream.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """The contents of issued certificates, and the checks of certificate requests.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from datetime import UTC, datetime

@@ -1,6 +1,6 @@
 """Replacement of the root certificate: nodes trust each other during the replacement, and unusable roots are refused.
 
-The id CA_06 refers to docs/swarm-behaviour.md.
+The id CA_06 refers to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Join tokens.
 
-The id CA_01 refers to docs/swarm-behaviour.md.
+The id CA_01 refers to docs/internals/swarm-behaviour.md.
 """
 
 import hashlib

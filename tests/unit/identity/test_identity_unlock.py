@@ -1,4 +1,4 @@
-"""The text form of the unlock key. CA_08 refers to docs/swarm-behaviour.md."""
+"""The text form of the unlock key. CA_08 refers to docs/internals/swarm-behaviour.md."""
 
 import pytest
 from hypothesis import given

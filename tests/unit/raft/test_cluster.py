@@ -1,6 +1,6 @@
 """Tests clusters of members with real gRPC, mutual TLS and files.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

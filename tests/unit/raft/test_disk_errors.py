@@ -1,6 +1,6 @@
 """Tests a disk error in each file operation: the member stops with a clear error and keeps all acknowledged data.
 
-The ids S8 and S9 in test names refer to docs/raft.md.
+The ids S8 and S9 in test names refer to docs/internals/raft.md.
 """
 
 import errno

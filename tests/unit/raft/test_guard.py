@@ -1,6 +1,6 @@
 """Tests the guard, which checks every Raft message before the library pysyncobj processes it.
 
-S1-S11 and L1-L6 are defects of pysyncobj that docs/raft.md lists.
+S1-S11 and L1-L6 are defects of pysyncobj that docs/internals/raft.md lists.
 """
 
 from dataclasses import dataclass, field

@@ -1,7 +1,7 @@
 """Tests the log on disk after crashes and damage.
 
-docs/raft.md describes the defect S8, and docs/swarm-behaviour.md the behaviour RFT_08. A `Platter` records the synced
-data. `lose_power` deletes all other data.
+docs/internals/raft.md describes the defect S8, and docs/internals/swarm-behaviour.md the behaviour RFT_08.
+A `Platter` records the synced data. `lose_power` deletes all other data.
 """
 
 import errno

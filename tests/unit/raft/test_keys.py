@@ -1,6 +1,6 @@
 """Tests rotation and locking of the data key, with which a member encrypts its log.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import shutil

@@ -1,6 +1,6 @@
 """Tests how managers join, change their address, restart, hand over the leadership and leave, with real gRPC and files.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Tests the recovery of a lost cluster from one member's log, or from a copy of the state.
 
-The id RFT_05 refers to docs/swarm-behaviour.md.
+The id RFT_05 refers to docs/internals/swarm-behaviour.md.
 """
 
 import os

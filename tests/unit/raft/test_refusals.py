@@ -1,7 +1,7 @@
 """Calls that a member refuses, and errors that stop a member.
 
-docs/raft.md describes the defects S7 and S11. The incarnation number identifies a member's log. A member whose log was
-lost gets a new number.
+docs/internals/raft.md describes the defects S7 and S11. The incarnation number identifies a member's log. A member
+whose log was lost gets a new number.
 """
 
 import asyncio

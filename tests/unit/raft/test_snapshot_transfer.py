@@ -1,4 +1,4 @@
-"""Tests the transfer of snapshots between members. S9 is a defect of pysyncobj (see docs/raft.md)."""
+"""Tests the transfer of snapshots between members. S9 is a defect of pysyncobj (see docs/internals/raft.md)."""
 
 import asyncio
 import os

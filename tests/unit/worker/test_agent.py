@@ -2,7 +2,7 @@
 
 Complete assignments contain all tasks of the node. Incremental assignments contain only changes.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

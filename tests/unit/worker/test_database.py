@@ -1,4 +1,4 @@
-"""The database in which an agent saves its tasks. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""The database in which an agent saves its tasks. Ids in test names refer to docs/internals/swarm-behaviour.md."""
 
 import asyncio
 import resource

@@ -1,6 +1,6 @@
 """`pyswarm raft check` and `raft dump` on the folder of a stopped daemon.
 
-Ids in test names refer to docs/raft.md (S8) and docs/swarm-behaviour.md (CA_08).
+Ids in test names refer to docs/internals/raft.md (S8) and docs/internals/swarm-behaviour.md (CA_08).
 """
 
 import errno

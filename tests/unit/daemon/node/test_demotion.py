@@ -1,6 +1,6 @@
 """Demotion and promotion of real managers over gRPC, with a fake Docker Engine.
 
-The id ROL_01 refers to docs/swarm-behaviour.md.
+The id ROL_01 refers to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

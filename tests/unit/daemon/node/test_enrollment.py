@@ -1,6 +1,6 @@
 """Joining a cluster. The given address may belong to another cluster or program.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

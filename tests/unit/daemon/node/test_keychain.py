@@ -1,6 +1,6 @@
 """Locking and unlocking a node's keys: after a crash at any point, both the keys and the Raft log can be opened.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import stat

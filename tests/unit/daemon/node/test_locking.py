@@ -1,6 +1,6 @@
 """Tests autolock with real managers, real gRPC and a fake Docker Engine.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections.abc import AsyncIterator

@@ -1,6 +1,6 @@
 """Recovery with --force-new-cluster or from a backup, with real managers.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Renewal of a node's certificate: its time, its triggers, and its retries.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

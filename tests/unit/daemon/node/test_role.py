@@ -1,6 +1,6 @@
 """The node runs a manager while its certificate's role is manager, and never two managers at once.
 
-ROL_01 refers to docs/swarm-behaviour.md.
+ROL_01 refers to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

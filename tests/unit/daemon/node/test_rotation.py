@@ -1,6 +1,6 @@
 """Rotation of the root certificate with real nodes over gRPC and a fake Docker Engine.
 
-The id CA_06 refers to docs/swarm-behaviour.md.
+The id CA_06 refers to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

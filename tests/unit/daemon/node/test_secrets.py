@@ -1,6 +1,6 @@
 """Secrets and configs on the managers' disks, with real logs, snapshots and gRPC.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections.abc import AsyncIterator, Iterable

@@ -1,6 +1,6 @@
 """Allocation of published ports, and tasks that move from NEW to PENDING.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

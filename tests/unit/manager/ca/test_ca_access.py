@@ -1,6 +1,6 @@
 """Access control of every RPC over TLS, with each kind of invalid certificate.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import time

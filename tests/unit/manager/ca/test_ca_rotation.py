@@ -1,4 +1,4 @@
-"""The controller that rotates the root certificate (CA-06 in docs/swarm-behaviour.md)."""
+"""The controller that rotates the root certificate (CA-06 in docs/internals/swarm-behaviour.md)."""
 
 from dataclasses import replace
 

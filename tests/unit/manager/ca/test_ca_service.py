@@ -1,6 +1,6 @@
 """The RPCs of the certificate authority, on real servers of a leader and a follower.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import time

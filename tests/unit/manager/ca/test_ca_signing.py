@@ -1,6 +1,6 @@
 """Join tokens, roles and lifetimes of certificates, and the list of removed nodes.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Tests how the control API reads and changes the cluster object.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

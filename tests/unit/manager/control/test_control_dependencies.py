@@ -1,4 +1,4 @@
-"""Secrets and configs through the control API. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""Secrets and configs through the control API. The ids in the test names refer to docs/internals/swarm-behaviour.md."""
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Jobs through the control API: runs, progress and invalid settings.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Nodes through the control API: lists, updates and removal.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Services through the control API. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""Services through the control API. The ids in the test names refer to docs/internals/swarm-behaviour.md."""
 
 from collections.abc import Callable
 from dataclasses import replace

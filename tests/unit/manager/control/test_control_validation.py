@@ -1,6 +1,6 @@
 """Validation of specs, as far as it does not depend on the cluster's state.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""The messages that inform a node about its tasks. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""The messages that inform a node about its tasks. Ids in test names refer to docs/internals/swarm-behaviour.md."""
 
 from collections.abc import Collection
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Heartbeat deadlines, with a manual clock.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Tasks become ORPHANED if their node stays down for a day.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """The real worker agent in sessions with the real dispatcher.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Validation and storage of agents' status reports and registrations.
 
-The id DSP_09 refers to docs/swarm-behaviour.md.
+The id DSP_09 refers to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

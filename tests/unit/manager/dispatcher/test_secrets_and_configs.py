@@ -1,6 +1,6 @@
 """The secrets and configs that a node receives, and when it has to remove them.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """Sessions of agents with the leader, over real gRPC streams with real certificates.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

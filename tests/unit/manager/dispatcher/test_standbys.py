@@ -1,6 +1,6 @@
 """Standby sessions on a manager that becomes the leader.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from contextlib import asynccontextmanager

@@ -1,6 +1,6 @@
 """Tasks that have to leave their node because the node has changed.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Deletion of old task objects.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections import Counter

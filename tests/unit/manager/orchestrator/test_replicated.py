@@ -1,4 +1,4 @@
-"""The slots of replicated services. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""The slots of replicated services. The ids in the test names refer to docs/internals/swarm-behaviour.md."""
 
 from collections import Counter
 from dataclasses import replace

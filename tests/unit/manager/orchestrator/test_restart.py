@@ -1,4 +1,4 @@
-"""Restarts of tasks that have ended. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""Restarts of tasks that have ended. The ids in the test names refer to docs/internals/swarm-behaviour.md."""
 
 from dataclasses import replace
 

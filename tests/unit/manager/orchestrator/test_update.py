@@ -1,6 +1,6 @@
 """Rolling updates.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections.abc import Callable

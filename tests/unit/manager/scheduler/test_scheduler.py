@@ -1,6 +1,6 @@
 """The scheduler: which nodes get tasks, why tasks wait, and when it tries again.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections import Counter

@@ -1,6 +1,6 @@
 """The syntax of placement constraints, and the nodes that they match.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import pytest

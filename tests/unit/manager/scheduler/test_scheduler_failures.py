@@ -1,6 +1,6 @@
 """Nodes on which a service's tasks fail repeatedly.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

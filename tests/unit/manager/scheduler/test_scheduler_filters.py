@@ -1,6 +1,6 @@
 """Generic resources, plugins, the limit of tasks per node, and options that need a newer agent.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

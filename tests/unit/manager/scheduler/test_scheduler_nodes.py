@@ -1,6 +1,6 @@
 """The index of nodes, and its pools. A pool contains the nodes that satisfy one set of requirements.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

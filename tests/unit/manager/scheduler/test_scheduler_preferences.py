@@ -1,6 +1,6 @@
 """Spreading tasks over the values of labels.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections import Counter

@@ -1,6 +1,6 @@
 """Reservations of memory, processors and host ports, and the tasks that wait for free resources.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Tests the cluster's objects after `--force-new-cluster` and after the restore of a backup.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""The ids in the test names refer to docs/swarm-behaviour.md."""
+"""The ids in the test names refer to docs/internals/swarm-behaviour.md."""
 
 import asyncio
 from dataclasses import replace

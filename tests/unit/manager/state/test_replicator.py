@@ -1,4 +1,4 @@
-"""Concurrent requests are combined into log entries. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""Concurrent requests are combined into log entries. Ids in test names refer to docs/internals/swarm-behaviour.md."""
 
 import asyncio
 import gc

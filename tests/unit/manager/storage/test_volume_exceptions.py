@@ -1,4 +1,4 @@
-"""Where bound volumes change the statements of docs/swarm-behaviour.md."""
+"""Where bound volumes change the statements of docs/internals/swarm-behaviour.md."""
 
 from dataclasses import replace
 

@@ -1,6 +1,6 @@
 """Jobs: tasks that run until they complete, in a number of slots or on every node.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections import Counter

@@ -1,6 +1,6 @@
 """The steps and states of a task on its node.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import pytest

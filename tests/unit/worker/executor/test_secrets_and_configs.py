@@ -1,6 +1,6 @@
 """Tests how the agent stores secrets and configs.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

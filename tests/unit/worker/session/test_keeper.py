@@ -1,6 +1,6 @@
 """Tests how the agent searches for the leader.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Tests how the agent sends the logs of its tasks.
 
-Ids in test names refer to docs/swarm-behaviour.md.
+Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The order in which an agent tries the managers. The id AGT_08 refers to docs/swarm-behaviour.md."""
+"""The order in which an agent tries the managers. The id AGT_08 refers to docs/internals/swarm-behaviour.md."""
 
 from worker.session.managers import ManagerList
 

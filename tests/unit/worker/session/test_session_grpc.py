@@ -1,6 +1,6 @@
 """Tests agents that are connected to a simulated leader over real gRPC streams.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """The task statuses that an agent sends to the leader.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from core.model import TaskState, TaskStatus

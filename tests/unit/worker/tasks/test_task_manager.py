@@ -1,4 +1,4 @@
-"""Tests the task manager with simulated containers. The ids in the test names refer to docs/swarm-behaviour.md."""
+"""Tests the task manager with simulated containers. Ids in test names refer to docs/internals/swarm-behaviour.md."""
 
 import asyncio
 import dataclasses

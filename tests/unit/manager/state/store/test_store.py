@@ -1,6 +1,6 @@
 """Tests the store as the state machine of the Raft log.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 from collections.abc import Callable, Iterator

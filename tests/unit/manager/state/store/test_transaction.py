@@ -1,6 +1,6 @@
 """Tests transactions on the store.
 
-RFT_09 refers to docs/swarm-behaviour.md.
+RFT_09 refers to docs/internals/swarm-behaviour.md.
 """
 
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Tests how logs pass from the nodes to a reader, over real gRPC streams.
 
-The ids in the test names refer to docs/swarm-behaviour.md.
+The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio

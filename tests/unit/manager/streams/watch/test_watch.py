@@ -1,6 +1,6 @@
 """Tests the watches of changes: selectors, resumed watches, and the limits of the history.
 
-The id WAT_01 refers to docs/swarm-behaviour.md.
+The id WAT_01 refers to docs/internals/swarm-behaviour.md.
 """
 
 from collections.abc import AsyncGenerator

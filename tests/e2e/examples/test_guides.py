@@ -1,0 +1,144 @@
+"""Follows docs/guides on a laptop with four hosts, and compares the output of the commands with the pages.
+
+The guides continue one another. The hosts have pyswarm already, pebble stands in for Let's Encrypt, and a folder for
+the S3 bucket. tests/api/stacks/test_pipelines.py runs the pipelines.
+"""
+
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.lab.cluster import CONFIG, PYSWARM, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.images import build_images, load_images
+from tests.support.manual import DOCS, SHELL, Step, read_steps
+from tests.support.servers.pebble import Pebble, run_pebble
+from tests.support.system.ssh import Laptop
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+
+DOMAIN = "shop.example.com"
+GUIDES = (
+    *("first-application", "deploy", "settings", "ci", "scheduled-jobs", "firewalls-and-cdns", "monitoring"),
+    *("servers", "recovery", "checklist", "troubleshooting"),
+)
+# pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
+CLOSED_PORT = "table ip provider { chain closed { type filter hook prerouting priority -400; udp dport 4789 drop; }; }"
+FAULTS = """
+services:
+  worker: {image: busybox, command: [sh, -c, "echo QUEUE_URL is not set; exit 3"]}
+  search: {image: busybox, mem_reservation: 900G}
+  admin: {image: busybox, command: httpd -f -p 8000, x-routes: [admin.test:80]}
+"""
+
+
+class Reader:
+    """Runs the guides in the folder of the shop."""
+
+    def __init__(self, cluster: Cluster, laptop: Laptop, pebble: Pebble) -> None:
+        self._cluster = cluster
+        self._shop = Path(shutil.copytree(Path(__file__).with_name("shop"), laptop.folder / "shop"))
+        shutil.copy("/bin/busybox", self._shop)
+        path = f"{Path(PYSWARM).parent}:{laptop.environment['PATH']}"
+        self._environment = laptop.environment | {"PATH": path, "DOCKER_HOST": f"unix://{laptop.folder}/no-engine"}
+        (laptop.folder / "backups").mkdir()
+        resolve = f"{DOMAIN}:443:{cluster.host('m1').address}"
+        (laptop.folder / ".curlrc").write_text(f"cacert {pebble.root}\nresolve {resolve}\n")
+        self._replacements = {
+            **{f"192.0.2.{number}": host.address for number, host in enumerate(cluster.hosts, 1)},
+            "init --ssh": " ".join(("init", *SLOW_HEARTBEAT, "--ssh")),
+            "--acme-accept-terms": " ".join(("--acme-accept-terms", *pebble.flags)),
+            "s3:https://s3.example.com": str(laptop.folder),
+            "deploy@": "root@",
+        }
+
+    def follow(self, guide: str) -> None:
+        page = (DOCS / "guides" / f"{guide}.md").read_text()
+        for shown, real in self._replacements.items():
+            page = page.replace(shown, real)
+        events = self._events().get(guide, {})
+        for step in read_steps(page):
+            events.pop(step.section, lambda: None)()
+            if step.language == "sh":
+                step.check(partial(self._run, step.text))
+            else:
+                self._write(step)
+        assert not events, "these sections are gone"
+
+    def _events(self) -> dict[str, dict[str, Callable[[], object]]]:
+        """Return what happens before a section: the reader changes the code, or something breaks."""
+        version, w1 = (self._shop / "version").write_text, self._cluster.host("w1")
+        return {
+            "deploy": {
+                "Deploy a change": partial(version, "2"),
+                "When a release fails": partial(version, "3"),
+                "Go back": partial(version, "4"),
+            },
+            "ci": {"Give the pipeline access": partial(version, "5")},
+            "firewalls-and-cdns": {
+                "Open the ports": partial(w1.run, "nft", CLOSED_PORT),
+                "Check them": partial(w1.run, "nft", "delete table ip provider"),
+            },
+            "recovery": {
+                "Undo a mistake in the data": partial(self._do, "pyswarm exec shop_web ./sql 'delete from orders'"),
+                "The database's server is lost": self._lose_database,
+            },
+            "troubleshooting": {
+                "A service keeps restarting": partial(self._do, f"echo '{FAULTS}' | pyswarm stack deploy -d -c - shop")
+            },
+        }
+
+    def _lose_database(self) -> None:
+        self._do("pyswarm volume ls --filter node=m3 -q | grep . || pyswarm volume move --to m3 shop_data")
+        self._cluster.host("m3").poweroff()
+
+    def _run(self, commands: str) -> "subprocess.CompletedProcess[bytes]":
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        return subprocess.run([*SHELL, commands], cwd=self._shop, env=self._environment, timeout=600, **streams)
+
+    def _do(self, commands: str) -> None:
+        done = self._run(commands)
+        assert done.returncode == 0, done.stdout.decode()
+
+    def _write(self, step: Step) -> None:
+        file, text = self._shop / step.comment.removeprefix("add to "), step.text
+        if step.comment.startswith("add to "):
+            text = yaml.safe_dump(merged(yaml.safe_load(file.read_text()), yaml.safe_load(text)))
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(text)
+
+
+def merged(old: object, new: object) -> object:
+    if isinstance(old, dict) and isinstance(new, dict):
+        return old | {key: merged(old.get(key), value) for key, value in new.items()}
+    return new
+
+
+@pytest.fixture
+def reader(tmp_path: Path) -> Iterator[Reader]:
+    build_images("postgres")
+    laptop = Laptop(tmp_path)
+    with new_hosts(managers=3, workers=1) as cluster, ExitStack() as stack:
+        load_images(cluster, {host.name: ["postgres"] for host in cluster.hosts})
+        cluster.start_daemons(*(host.name for host in cluster.hosts))
+        for host in cluster.hosts:
+            host.run("docker", "tag", "postgres", "postgres:17")
+            server = stack.enter_context(laptop.sshd(host))
+            laptop.trust(host.address, host.address, (server.folder / "key.pub").read_text())
+        pebble = stack.enter_context(run_pebble(str(CONFIG.subnet[1])))
+        pebble.point(DOMAIN, *(host.address for host in cluster.hosts[:3]))
+        yield Reader(cluster, laptop, pebble)
+
+
+@pytest.mark.parametrize(
+    "guides", [pytest.param(GUIDES[:1], id="first"), pytest.param(GUIDES, id="all", marks=pytest.mark.nightly)]
+)
+def test_guides_work_as_written(reader: Reader, guides: tuple[str, ...]) -> None:
+    assert sorted(GUIDES) == sorted(page.stem for page in (DOCS / "guides").iterdir())
+    for guide in guides:
+        reader.follow(guide)

@@ -1,7 +1,6 @@
 """The contents of the source archive and the wheel, and the command installed from the wheel."""
 
 import os
-import shutil
 import subprocess
 import sys
 import tarfile
@@ -11,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from pyswarm import installation
+from tests.packaging.checkout import copy_checkout
 from tests.packaging.wheel_contents import PACKAGES, REQUIRED, errors
 
-ROOT = Path(__file__).resolve().parents[2]
 UV = (sys.executable, "-m", "uv", "--no-config")
 LOAD_DAEMON = """
 import asyncio, sys
@@ -26,17 +25,9 @@ print(*(sys.modules[name].__file__ for name in sys.argv[1:]), sep="\\n")
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build the source archive, build a wheel from the archive, and return the folder with both.
-
-    The build uses a copy of the checkout, because a build writes into its source folder.
-    """
+    """Build the source archive, build a wheel from the archive, and return the folder with both."""
     place = tmp_path_factory.mktemp("wheel")
-    listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True).stdout
-    for name in filter(None, listed.decode().split("\0")):
-        if (ROOT / name).is_file():
-            (place / "source" / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(ROOT / name, place / "source" / name)
-    build = [*UV, "build", "-q", "--out-dir", str(place / "dist"), str(place / "source")]
+    build = [*UV, "build", "-q", "--out-dir", str(place / "dist"), str(copy_checkout(place / "source"))]
     subprocess.run(build, env=os.environ | {"UV_SYSTEM_CERTS": "1"}, check=True, capture_output=True)
     return place / "dist"
 

@@ -15,7 +15,9 @@ MAX_LINES = 5
 """The number of lines of output that a finding shows."""
 _MAX_LINE = 300
 """In bytes."""
-_CHECK_THE_CHECK = "correct the health check or the program; if the program starts slowly, set --health-start-period"
+_CHECK_THE_CHECK = (
+    "correct the health check or the program; if the program starts slowly, set --health-start-period (start_period)"
+)
 
 
 def quoted(title: str, text: str) -> tuple[str, ...]:

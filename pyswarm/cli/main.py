@@ -42,7 +42,7 @@ _SECTIONS: dict[str, Lazy] = {
     "Data": {
         "volume": ("pyswarm.cli.volume", "volume", "Manage, move and back up volumes"),
         "path": ("pyswarm.cli.volume.paths", "path", "Manage the paths on the nodes that services mount"),
-        "backup": ("pyswarm.cli.cluster.backup", "backup", "Write the cluster's state to an encrypted file"),
+        "backup": ("pyswarm.cli.cluster.backup", "backup", "Back up the cluster's state, without the volumes' data"),
         "restore": ("pyswarm.cli.cluster.backup", "restore", "Start a cluster from a backup"),
     },
     "Cluster": {

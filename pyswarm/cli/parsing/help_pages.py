@@ -96,6 +96,7 @@ EXAMPLES = {
     "config update": ["pyswarm config update nginx.conf ./nginx.conf"],
     "service create": [
         "pyswarm service create --name web --replicas 3 --publish 8080:80 nginx",
+        "pyswarm service create --name shop --route shop.example.com:8000 example.com/shop:2",
         "pyswarm service create --name db --secret db-password --mount type=volume,source=db,target=/data postgres",
         "pyswarm service create --name api --network backend --network name=database,alias=reader example.com/api:2",
         "pyswarm service create --name agent --mode global --env-file agent.env example.com/agent:2",

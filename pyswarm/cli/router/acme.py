@@ -27,7 +27,11 @@ _LISTS: Mapping[str, tuple[Literal["DNSSecrets", "DNSEnv", "DNSNames", "Resolver
     "dns-secret": ("DNSSecrets", "SECRET", "Secret for the DNS-01 job"),
     "dns-env": ("DNSEnv", "KEY=VALUE", "Environment variable for the DNS-01 job"),
     "dns-name": ("DNSNames", "PATTERN", "Use DNS-01 also for these names, such as '*.lan.example.com'"),
-    "resolver": ("Resolvers", "ADDRESS", "DNS server for the checks before an order (default the leader's)"),
+    "resolver": (
+        "Resolvers",
+        "ADDRESS",
+        "DNS server, as IP[:PORT], for the checks before an order (default the leader's)",
+    ),
     "public-address": ("PublicAddresses", "ADDRESS", "Address that leads to the cluster only from outside"),
 }
 _OF_AUTHORITY: api.AcmeSettings = {"AcceptedDirectory": "", "CA": "", "EABKeyID": "", "EABSecret": ""}

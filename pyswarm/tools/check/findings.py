@@ -193,7 +193,7 @@ def firewall_findings(
         for key, group in wanted.items()
         for text in firewall_requirements.unmet(group, rulesets)
     ]
-    yield from found or [Finding("firewall", Status.OK, "nftables works, and no firewall closes pyswarm's ports")]
+    yield from found or [Finding("firewall", Status.OK, "nftables works, and no INPUT rule closes pyswarm's ports")]
 
 
 def _is_ours(command: Sequence[str]) -> bool:

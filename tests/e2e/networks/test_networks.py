@@ -174,7 +174,7 @@ def test_tasks_reach_no_other_network(back: Cluster) -> None:
 
 
 def test_check_accepts_a_firewall_with_the_documented_ports_and_names_a_closed_published_port(back: Cluster) -> None:
-    assert "no firewall closes" in back.pyswarm("w1", "check", check=False)
+    assert "no INPUT rule closes" in back.pyswarm("w1", "check", check=False)
     closing_rule = ("INPUT", "-p", "tcp", "--dport", "8080", "-j", "DROP")
     back.host("w1").run("iptables", "-I", *closing_rule)
     shown = back.pyswarm("w1", "check", check=False)

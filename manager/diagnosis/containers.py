@@ -15,9 +15,7 @@ MAX_LINES = 5
 """The number of lines of output that a finding shows."""
 _MAX_LINE = 300
 """In bytes."""
-_CHECK_THE_CHECK = (
-    "correct the health check or the program; if the program starts slowly, set --health-start-period (start_period)"
-)
+_CHECK_THE_CHECK = "correct the check or the program; for a slow start, set start_period or --health-start-period"
 
 
 def quoted(title: str, text: str) -> tuple[str, ...]:
@@ -52,7 +50,7 @@ def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Findin
         return finding
     has_failed = facts.HasField("last_check") and facts.last_check.exit_code != 0
     reason = "its health check fails" if has_failed else "it waits for its first health check"
-    remedy = _CHECK_THE_CHECK if has_failed else ""
+    remedy = f"this is normal while the program starts. If it lasts, {_CHECK_THE_CHECK}" if has_failed else ""
     return replace(finding, message=f"{finding.message}: {reason}", remedy=remedy, details=_last_check(facts))
 
 

@@ -97,6 +97,6 @@ def test_table_in_the_manual_is_correct(column, nodes):
         "hold limit": times.hold_limit / SECOND,
         "factor of Raft's timeouts, without tasks": times.raft_factor,
     }
-    lines = (Path(__file__).parents[2] / "docs" / "scaling.md").read_text().splitlines()
+    lines = (Path(__file__).parents[2] / "docs/internals/scaling.md").read_text().splitlines()
     rows = [line.split("|") for line in lines if line.startswith("|")][2:]
     assert {row[1].strip(): float(row[column].split()[0].replace(",", "")) for row in rows} == expected

@@ -33,7 +33,7 @@ pytestmark = pytest.mark.lab
 
 RESET = f"-s {CLIENT} -p tcp -j REJECT --reject-with tcp-reset"
 """A refused connection fails at once, and a dropped one only after a timeout."""
-MANUAL = Path(__file__).parents[3] / "docs" / "hosts.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/hosts.md"
 Engine = Callable[..., str]
 
 

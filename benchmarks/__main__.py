@@ -13,7 +13,7 @@ import sys
 import time
 from pathlib import Path
 
-from benchmarks.page import FigureError, render, runs_in, sections_of, with_headlines, with_section
+from benchmarks.page import FigureError, render, with_headlines
 from benchmarks.report import report_progress
 
 PROJECT = Path(__file__).parents[1]
@@ -37,7 +37,8 @@ PROGRAMS = {
 """The programs that the benchmarks need, and their packages in Debian."""
 RUNS = {
     "takeover_2500": "takeover --agents 2500 --processes 2",
-    "cluster": "cluster",
+    "cluster": "cluster --only footprint --only one_replica --only worker_lost --only worker_lost_same_heartbeat"
+    " --only leader_killed",
     "takeover_10000": "takeover --agents 10000 --processes 2",
     "rolling": "rolling --only rolling_update --only crash",
     "writes": "writes",
@@ -48,7 +49,7 @@ RUNS = {
     " --only '10k nodes, one service of 10k'",
     "store": "store",
     "changes": "changes",
-    "networks": "networks --rounds 3",
+    "networks": "networks --rounds 3 --only tasks --only published --only names",
     "relay": "relay --seconds 2",
     "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over",
     "volumes": "volumes --link 1000",
@@ -74,10 +75,9 @@ def run(name: str) -> None:
     report_progress(f"== {name}: {'FAILED' if done.returncode else 'done'} after {time.monotonic() - begin:.0f} s")
 
 
-def write_pages(names: list[str], section: str | None) -> None:
-    reports = {name: json.loads(file.read_text()) for name in names if (file := RESULTS / f"{name}.json").exists()}
-    template, readme = TEMPLATE.read_text(), PROJECT / "README.md"
-    page = with_section(PAGE.read_text(), template, section, reports) if section else render(template, reports)
+def write_pages() -> None:
+    reports = {name: json.loads(file.read_text()) for name in RUNS if (file := RESULTS / f"{name}.json").exists()}
+    page, readme = render(TEMPLATE.read_text(), reports), PROJECT / "README.md"
     readme.write_text(with_headlines(readme.read_text(), page))
     PAGE.write_text(page)
 
@@ -85,22 +85,18 @@ def write_pages(names: list[str], section: str | None) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument("--resume", action="store_true", help="run only the benchmarks without results in .benchmarks/")
-    sections = sections_of(TEMPLATE.read_text())
-    dated = [title for title, text in sections.items() if "{date}" in text and runs_in(text)]
-    parser.add_argument("--section", choices=dated, help="measure only this section, which states its own date")
     options = parser.parse_args()
-    names = [name for name in RUNS if not options.section or name in runs_in(sections[options.section])]
     if missing := [package for program, package in PROGRAMS.items() if not shutil.which(program)]:
         sys.exit(f"programs are missing: run `apt install {' '.join(missing)}`")
     RESULTS.mkdir(exist_ok=True)
     if not options.resume:
-        for name in names:
+        for name in RUNS:
             (RESULTS / f"{name}.json").unlink(missing_ok=True)
-    for name in names:
+    for name in RUNS:
         if not (RESULTS / f"{name}.json").exists():
             run(name)
     try:
-        write_pages(names, options.section)
+        write_pages()
     except FigureError as error:
         sys.exit(f"no page was changed: {error}")
 

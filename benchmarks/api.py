@@ -70,6 +70,9 @@ class _Node:
     def streams(self) -> Streams:
         return self._manager.streams
 
+    def networks(self) -> tuple[()]:
+        return ()
+
     def attachments(self) -> None:
         return None
 

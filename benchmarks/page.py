@@ -24,23 +24,6 @@ def render(template: str, reports: Mapping[str, Any]) -> str:
     return _PLACEHOLDER.sub(lambda found: str(about.get(found[1]) or _figure(reports, found[1])), template)
 
 
-def sections_of(page: str) -> dict[str, str]:
-    """Return the sections of the page or its template, with their headings, by their titles."""
-    return {text.partition("\n")[0].lstrip("# "): text for text in re.split(r"(?m)^(?=## )", page)}
-
-
-def runs_in(template: str) -> set[str]:
-    """Return the names of the runs whose figures the template shows."""
-    return {path.partition(".")[0] for path in _PLACEHOLDER.findall(template) if "." in path}
-
-
-def with_section(page: str, template: str, title: str, reports: Mapping[str, Any]) -> str:
-    """Return the page with new figures in one section. The section is added if only the template has it."""
-    wanted = sections_of(template)
-    sections = sections_of(page) | {title: render(wanted[title], reports)}
-    return "".join(sections[name] for name in wanted if name in sections)
-
-
 def with_headlines(readme: str, page: str) -> str:
     """Return the README with the tables that are marked in the page, in their order."""
     tables = _HEADLINES.findall(page)

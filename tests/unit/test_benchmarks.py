@@ -9,7 +9,7 @@ import pytest
 
 import benchmarks
 from benchmarks.__main__ import PROJECT, RUNS, TEMPLATE
-from benchmarks.page import FigureError, render, rounded, runs_in, with_headlines, with_section
+from benchmarks.page import FigureError, render, rounded, with_headlines
 from benchmarks.raft import has_peer
 
 
@@ -55,14 +55,8 @@ def test_results_of_another_day_or_machine_give_no_page(other) -> None:
         render("{raft.ms}", {"raft": report({"ms": 1}), "relay": report({}, **other)})
 
 
-def test_one_section_is_replaced_or_added_and_the_others_keep_their_figures() -> None:
-    template, reports = "# T\n## A\n{a.ms}\n## B\n{date}: {b.ms}\n## C\n{c.ms}\n", {"b": report({"ms": 2})}
-    for page in ("# T\n## A\n1\n## C\n3\n", "# T\n## A\n1\n## B\nold\n## C\n3\n"):
-        assert with_section(page, template, "B", reports) == "# T\n## A\n1\n## B\n2027-01-05: 2\n## C\n3\n"
-
-
 def test_each_run_has_figures_in_the_template() -> None:
-    assert runs_in(TEMPLATE.read_text()) == set(RUNS)
+    assert set(re.findall(r"\{(\w+)\.", TEMPLATE.read_text())) == set(RUNS)
 
 
 def test_page_differs_from_its_template_only_in_figures() -> None:

@@ -161,7 +161,7 @@ async def agents_in_loop(manager: Manager, authority: Authority, node_ids: Seque
 async def add_nodes(manager: Manager, nodes: Sequence[Node]) -> None:
     for begin in range(0, len(nodes), _BATCH):
         batch = nodes[begin : begin + _BATCH]
-        await manager._replicator.update(lambda tx, batch=batch: [tx.create(node) for node in batch])
+        await manager.replicator.update(lambda tx, batch=batch: [tx.create(node) for node in batch])
 
 
 async def wait_until(manager: Manager, condition: Callable[[], bool]) -> None:

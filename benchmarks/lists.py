@@ -97,6 +97,8 @@ COMMANDS = (
     "service inspect service-0",
     "info",
 )
+OWN_COMMANDS = ("status",)
+"""Docker lacks these."""
 
 
 def make_nodes(count: int, authority: Authority) -> Iterator[Node]:
@@ -169,7 +171,7 @@ async def _write(manager: Manager, objects: Sequence[StoreObject]) -> None:
         for item in objects:
             (tx.create if item.meta.version == 0 else tx.update)(item)
 
-    await manager._replicator.update(write)
+    await manager.replicator.update(write)
 
 
 @asynccontextmanager
@@ -286,7 +288,7 @@ def commands(path: Path) -> dict[str, Sequence[str]]:
         programs["docker"] = ["docker", "--host", f"unix://{path}"]
     for name, program in programs.items():
         found |= {f"{name} {command}": [*program, *command.split()] for command in COMMANDS}
-    return found
+    return found | {f"pyswarm {command}": [*programs["pyswarm"], command] for command in OWN_COMMANDS}
 
 
 async def measure(arguments: argparse.Namespace) -> dict[str, Any]:

@@ -748,6 +748,28 @@ class CommandVolumeRequest(_message.Message):
 Global___CommandVolumeRequest: _TypeAlias = CommandVolumeRequest  # noqa: Y015
 
 @_typing.final
+class RequestRunRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REF_FIELD_NUMBER: _builtins.int
+    IS_CHECK_FIELD_NUMBER: _builtins.int
+    ref: _builtins.str
+    is_check: _builtins.bool
+    def __init__(
+        self,
+        *,
+        ref: _builtins.str = ...,
+        is_check: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_check", b"is_check", "ref", b"ref"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RequestRunRequest: _TypeAlias = RequestRunRequest  # noqa: Y015
+
+@_typing.final
 class AddImageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

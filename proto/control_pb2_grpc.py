@@ -156,6 +156,11 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.CommandVolumeRequest.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.Empty.FromString,
                 _registered_method=True)
+        self.RequestRun = channel.unary_unary(
+                '/pyswarm.v1.Control/RequestRun',
+                request_serializer=proto_dot_control__pb2.RequestRunRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
         self.AddImage = channel.unary_unary(
                 '/pyswarm.v1.Control/AddImage',
                 request_serializer=proto_dot_control__pb2.AddImageRequest.SerializeToString,
@@ -356,6 +361,12 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RequestRun(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AddImage(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -538,6 +549,11 @@ def add_ControlServicer_to_server(servicer, server):
             'CommandVolume': grpc.unary_unary_rpc_method_handler(
                     servicer.CommandVolume,
                     request_deserializer=proto_dot_control__pb2.CommandVolumeRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'RequestRun': grpc.unary_unary_rpc_method_handler(
+                    servicer.RequestRun,
+                    request_deserializer=proto_dot_control__pb2.RequestRunRequest.FromString,
                     response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
             ),
             'AddImage': grpc.unary_unary_rpc_method_handler(
@@ -1238,6 +1254,33 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/CommandVolume',
             proto_dot_control__pb2.CommandVolumeRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RequestRun(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/RequestRun',
+            proto_dot_control__pb2.RequestRunRequest.SerializeToString,
             proto_dot_control__pb2.Empty.FromString,
             options,
             channel_credentials,

@@ -61,6 +61,7 @@ class ControlStub:
     """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
     RemoveObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]
     CommandVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]
+    RequestRun: _grpc.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]
     AddImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]
     TagImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]
     RemoveImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
@@ -101,6 +102,7 @@ class ControlAsyncStub(ControlStub):
     """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
     RemoveObject: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CommandVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    RequestRun: _aio.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]  # type: ignore[assignment]
     AddImage: _aio.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
     TagImage: _aio.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]  # type: ignore[assignment]
     RemoveImage: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
@@ -280,6 +282,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
     def CommandVolume(
         self,
         request: _control_pb2.CommandVolumeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def RequestRun(
+        self,
+        request: _control_pb2.RequestRunRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
 

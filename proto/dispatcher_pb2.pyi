@@ -923,6 +923,7 @@ class LogOptions(_message.Message):
     SINCE_FIELD_NUMBER: _builtins.int
     TAIL_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    GREP_FIELD_NUMBER: _builtins.int
     stdout: _builtins.bool
     stderr: _builtins.bool
     follow: _builtins.bool
@@ -931,6 +932,8 @@ class LogOptions(_message.Message):
     tail: _builtins.int
     """the number of last lines of each task; negative: all"""
     details: _builtins.bool
+    @_builtins.property
+    def grep(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -940,10 +943,11 @@ class LogOptions(_message.Message):
         since: _builtins.int = ...,
         tail: _builtins.int = ...,
         details: _builtins.bool = ...,
+        grep: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "follow", b"follow", "since", b"since", "stderr", b"stderr", "stdout", b"stdout", "tail", b"tail"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "follow", b"follow", "grep", b"grep", "since", b"since", "stderr", b"stderr", "stdout", b"stdout", "tail", b"tail"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

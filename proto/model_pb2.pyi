@@ -1413,6 +1413,9 @@ class ClusterSpec(_message.Message):
     ENCRYPT_NETWORKS_FIELD_NUMBER: _builtins.int
     RELEASE_POLICY_FIELD_NUMBER: _builtins.int
     RELEASE_HISTORY_FIELD_NUMBER: _builtins.int
+    LOG_LIMIT_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
+    BACKUP_CHECK_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     task_history_limit: _builtins.int
     heartbeat_period: _builtins.int
@@ -1429,6 +1432,9 @@ class ClusterSpec(_message.Message):
     encrypt_networks: _builtins.bool
     release_policy: _builtins.str
     release_history: _builtins.int
+    log_limit: _builtins.int
+    backup: _builtins.str
+    backup_check: _builtins.int
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1454,13 +1460,25 @@ class ClusterSpec(_message.Message):
         encrypt_networks: _builtins.bool = ...,
         release_policy: _builtins.str = ...,
         release_history: _builtins.int | None = ...,
+        log_limit: _builtins.int | None = ...,
+        backup: _builtins.str = ...,
+        backup_check: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_release_history", b"_release_history", "log_driver", b"log_driver", "release_history", b"release_history"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_release_history", b"_release_history", "backup_check", b"backup_check", "log_driver", b"log_driver", "log_limit", b"log_limit", "release_history", b"release_history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_release_history", b"_release_history", "auto_lock", b"auto_lock", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "release_history", b"release_history", "release_policy", b"release_policy", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_release_history", b"_release_history", "auto_lock", b"auto_lock", "backup", b"backup", "backup_check", b"backup_check", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "log_limit", b"log_limit", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "release_history", b"release_history", "release_policy", b"release_policy", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__backup_check: _TypeAlias = _typing.Literal["backup_check"]  # noqa: Y015
+    _WhichOneofArgType__backup_check: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check"]  # noqa: Y015
+    _WhichOneofReturnType__log_limit: _TypeAlias = _typing.Literal["log_limit"]  # noqa: Y015
+    _WhichOneofArgType__log_limit: _TypeAlias = _typing.Literal["_log_limit", b"_log_limit"]  # noqa: Y015
     _WhichOneofReturnType__release_history: _TypeAlias = _typing.Literal["release_history"]  # noqa: Y015
     _WhichOneofArgType__release_history: _TypeAlias = _typing.Literal["_release_history", b"_release_history"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__backup_check) -> _WhichOneofReturnType__backup_check | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__log_limit) -> _WhichOneofReturnType__log_limit | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__release_history) -> _WhichOneofReturnType__release_history | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
@@ -2684,9 +2702,12 @@ class FailureStreak(_message.Message):
     SINCE_FIELD_NUMBER: _builtins.int
     LAST_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
+    FIRST_ID_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     since: _builtins.int
     node_id: _builtins.str
+    first_id: _builtins.str
+    """the short name would mean the field above"""
     @_builtins.property
     def last(self) -> Global___TaskStatus: ...
     def __init__(
@@ -2696,10 +2717,11 @@ class FailureStreak(_message.Message):
         since: _builtins.int = ...,
         last: Global___TaskStatus | None = ...,
         node_id: _builtins.str = ...,
+        first_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last", b"last"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "last", b"last", "node_id", b"node_id", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "first_id", b"first_id", "last", b"last", "node_id", b"node_id", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2754,6 +2776,7 @@ class Task(_message.Message):
     SCHEDULED_AT_FIELD_NUMBER: _builtins.int
     MAIN_FIELD_NUMBER: _builtins.int
     PEERS_FIELD_NUMBER: _builtins.int
+    LOG_LIMIT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2764,6 +2787,7 @@ class Task(_message.Message):
     job_iteration: _builtins.int
     is_canary: _builtins.bool
     scheduled_at: _builtins.int
+    log_limit: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2807,10 +2831,11 @@ class Task(_message.Message):
         scheduled_at: _builtins.int = ...,
         main: Global___MainTask | None = ...,
         peers: Global___Peers | None = ...,
+        log_limit: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_canary", b"is_canary", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_canary", b"is_canary", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015
@@ -2963,6 +2988,7 @@ class Cluster(_message.Message):
     ADDRESS_POOLS_FIELD_NUMBER: _builtins.int
     SUBNET_SIZE_FIELD_NUMBER: _builtins.int
     DATA_PATH_PORT_FIELD_NUMBER: _builtins.int
+    FORMER_NODES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     level: _builtins.int
@@ -2979,6 +3005,8 @@ class Cluster(_message.Message):
     def removed_nodes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def former_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeSpec]: ...
     def __init__(
         self,
         *,
@@ -2992,10 +3020,11 @@ class Cluster(_message.Message):
         address_pools: _abc.Iterable[_builtins.str] | None = ...,
         subnet_size: _builtins.int = ...,
         data_path_port: _builtins.int = ...,
+        former_nodes: _abc.Iterable[Global___NodeSpec] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_nodes", b"former_nodes", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3783,6 +3812,8 @@ class VolumeJob(_message.Message):
     SNAPSHOT_FIELD_NUMBER: _builtins.int
     OF_VOLUME_FIELD_NUMBER: _builtins.int
     DATA_AT_FIELD_NUMBER: _builtins.int
+    KEEPS_ALL_FIELD_NUMBER: _builtins.int
+    WITHOUT_LOCK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     kind: _builtins.int
     volume_id: _builtins.str
@@ -3798,6 +3829,8 @@ class VolumeJob(_message.Message):
     snapshot: _builtins.str
     of_volume: _builtins.str
     data_at: _builtins.int
+    keeps_all: _builtins.bool
+    without_lock: _builtins.bool
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
     @_builtins.property
@@ -3822,10 +3855,12 @@ class VolumeJob(_message.Message):
         snapshot: _builtins.str = ...,
         of_volume: _builtins.str = ...,
         data_at: _builtins.int = ...,
+        keeps_all: _builtins.bool = ...,
+        without_lock: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4177,6 +4212,7 @@ class Volume(_message.Message):
     REMOVAL_ERROR_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     BACKUP_CHECK_FIELD_NUMBER: _builtins.int
+    AWAITS_RESTORE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     hostname: _builtins.str
@@ -4190,6 +4226,7 @@ class Volume(_message.Message):
     slot: _builtins.int
     removal_error: _builtins.str
     removed: _builtins.bool
+    awaits_restore: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -4236,10 +4273,11 @@ class Volume(_message.Message):
         removal_error: _builtins.str = ...,
         removed: _builtins.bool = ...,
         backup_check: Global___BackupCheck | None = ...,
+        awaits_restore: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4252,21 +4290,32 @@ class BackupTarget(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
+    CLUSTER_BACKUP_FIELD_NUMBER: _builtins.int
+    CHECK_FIELD_NUMBER: _builtins.int
+    PASSED_CHECKS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
+    passed_checks: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
     def spec(self) -> Global___BackupTargetSpec: ...
+    @_builtins.property
+    def cluster_backup(self) -> Global___VolumeRuns: ...
+    @_builtins.property
+    def check(self) -> Global___VolumeRuns: ...
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         meta: Global___Meta | None = ...,
         spec: Global___BackupTargetSpec | None = ...,
+        cluster_backup: Global___VolumeRuns | None = ...,
+        check: Global___VolumeRuns | None = ...,
+        passed_checks: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "id", b"id", "meta", b"meta", "passed_checks", b"passed_checks", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5258,6 +5307,7 @@ class ImageOrders(_message.Message):
     REMOVED_FIELD_NUMBER: _builtins.int
     DELETED_FIELD_NUMBER: _builtins.int
     CACHED_FIELD_NUMBER: _builtins.int
+    NEEDED_FIELD_NUMBER: _builtins.int
     complete: _builtins.bool
     @_builtins.property
     def orders(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageOrder]: ...
@@ -5267,6 +5317,8 @@ class ImageOrders(_message.Message):
     def deleted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def cached(self) -> _containers.RepeatedCompositeFieldContainer[Global___CachedImage]: ...
+    @_builtins.property
+    def needed(self) -> Global___NeededImages: ...
     def __init__(
         self,
         *,
@@ -5275,14 +5327,35 @@ class ImageOrders(_message.Message):
         removed: _abc.Iterable[_builtins.str] | None = ...,
         deleted: _abc.Iterable[_builtins.str] | None = ...,
         cached: _abc.Iterable[Global___CachedImage] | None = ...,
+        needed: Global___NeededImages | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["needed", b"needed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cached", b"cached", "complete", b"complete", "deleted", b"deleted", "orders", b"orders", "removed", b"removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cached", b"cached", "complete", b"complete", "deleted", b"deleted", "needed", b"needed", "orders", b"orders", "removed", b"removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ImageOrders: _TypeAlias = ImageOrders  # noqa: Y015
+
+@_typing.final
+class NeededImages(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NeededImages: _TypeAlias = NeededImages  # noqa: Y015
 
 @_typing.final
 class ImageStatus(_message.Message):
@@ -5318,6 +5391,8 @@ class NodeImages(_message.Message):
 
     IMAGES_FIELD_NUMBER: _builtins.int
     IN_ENGINE_FIELD_NUMBER: _builtins.int
+    CLEAN_UP_FIELD_NUMBER: _builtins.int
+    clean_up: _builtins.int
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageStatus]: ...
     @_builtins.property
@@ -5327,10 +5402,11 @@ class NodeImages(_message.Message):
         *,
         images: _abc.Iterable[Global___ImageStatus] | None = ...,
         in_engine: _abc.Iterable[_builtins.str] | None = ...,
+        clean_up: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "in_engine", b"in_engine"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_up", b"clean_up", "images", b"images", "in_engine", b"in_engine"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5891,3 +5967,149 @@ class ReleaseResult(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReleaseResult: _TypeAlias = ReleaseResult  # noqa: Y015
+
+@_typing.final
+class NotifierSpec(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    IS_HEARTBEAT_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    url: _builtins.str
+    is_heartbeat: _builtins.bool
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        url: _builtins.str = ...,
+        is_heartbeat: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_heartbeat", b"is_heartbeat", "labels", b"labels", "name", b"name", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NotifierSpec: _TypeAlias = NotifierSpec  # noqa: Y015
+
+@_typing.final
+class Alert(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    TITLE_FIELD_NUMBER: _builtins.int
+    STAGE_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    title: _builtins.str
+    stage: _builtins.int
+    since: _builtins.int
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        title: _builtins.str = ...,
+        stage: _builtins.int = ...,
+        since: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "since", b"since", "stage", b"stage", "title", b"title"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Alert: _TypeAlias = Alert  # noqa: Y015
+
+@_typing.final
+class Notification(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TITLE_FIELD_NUMBER: _builtins.int
+    BODY_FIELD_NUMBER: _builtins.int
+    IS_END_FIELD_NUMBER: _builtins.int
+    title: _builtins.str
+    body: _builtins.str
+    is_end: _builtins.bool
+    def __init__(
+        self,
+        *,
+        title: _builtins.str = ...,
+        body: _builtins.str = ...,
+        is_end: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "is_end", b"is_end", "title", b"title"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Notification: _TypeAlias = Notification  # noqa: Y015
+
+@_typing.final
+class Notifier(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    SPEC_FIELD_NUMBER: _builtins.int
+    ALERTS_FIELD_NUMBER: _builtins.int
+    QUEUE_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    SENT_AT_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    dropped: _builtins.int
+    error: _builtins.str
+    sent_at: _builtins.int
+    @_builtins.property
+    def meta(self) -> Global___Meta: ...
+    @_builtins.property
+    def spec(self) -> Global___NotifierSpec: ...
+    @_builtins.property
+    def alerts(self) -> _containers.RepeatedCompositeFieldContainer[Global___Alert]: ...
+    @_builtins.property
+    def queue(self) -> _containers.RepeatedCompositeFieldContainer[Global___Notification]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        meta: Global___Meta | None = ...,
+        spec: Global___NotifierSpec | None = ...,
+        alerts: _abc.Iterable[Global___Alert] | None = ...,
+        queue: _abc.Iterable[Global___Notification] | None = ...,
+        dropped: _builtins.int = ...,
+        error: _builtins.str = ...,
+        sent_at: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "dropped", b"dropped", "error", b"error", "id", b"id", "meta", b"meta", "queue", b"queue", "sent_at", b"sent_at", "spec", b"spec"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Notifier: _TypeAlias = Notifier  # noqa: Y015

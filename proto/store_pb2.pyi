@@ -87,6 +87,7 @@ class Change(_message.Message):
     ROUTER_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
+    NOTIFIER_FIELD_NUMBER: _builtins.int
     kind: Global___Change.Kind.ValueType
     @_builtins.property
     def cluster(self) -> _model_pb2.Cluster: ...
@@ -118,6 +119,8 @@ class Change(_message.Message):
     def certificate(self) -> _model_pb2.Certificate: ...
     @_builtins.property
     def release(self) -> _model_pb2.Release: ...
+    @_builtins.property
+    def notifier(self) -> _model_pb2.Notifier: ...
     def __init__(
         self,
         *,
@@ -137,12 +140,13 @@ class Change(_message.Message):
         router: _model_pb2.Router | None = ...,
         certificate: _model_pb2.Certificate | None = ...,
         release: _model_pb2.Release | None = ...,
+        notifier: _model_pb2.Notifier | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release"]  # noqa: Y015
+    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier"]  # noqa: Y015
     _WhichOneofArgType_object: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_object) -> _WhichOneofReturnType_object | None: ...
 
@@ -171,6 +175,7 @@ class StoreSnapshotRecord(_message.Message):
     ROUTER_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
+    NOTIFIER_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
@@ -207,6 +212,8 @@ class StoreSnapshotRecord(_message.Message):
     def certificate(self) -> _model_pb2.Certificate: ...
     @_builtins.property
     def release(self) -> _model_pb2.Release: ...
+    @_builtins.property
+    def notifier(self) -> _model_pb2.Notifier: ...
     def __init__(
         self,
         *,
@@ -227,12 +234,13 @@ class StoreSnapshotRecord(_message.Message):
         router: _model_pb2.Router | None = ...,
         certificate: _model_pb2.Certificate | None = ...,
         release: _model_pb2.Release | None = ...,
+        notifier: _model_pb2.Notifier | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -59,6 +59,7 @@ def open_member(
     else:
         first = addr if bootstrap else None
         stored = state.create(folder, identity.cluster_id, identity.node_id, first, unlock_key=unlock_key)
+    stored.journal.keep_reserve()
     return RaftNode(stored, addr, credentials, machine, timing or Timing())
 
 

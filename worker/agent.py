@@ -15,6 +15,7 @@ from core.faults import keep_all_running, keep_running
 from core.model import (
     IngressAck,
     NetworkAck,
+    NodeReport,
     PublishedPorts,
     SecretOrConfig,
     SecretOrConfigKey,
@@ -58,8 +59,8 @@ class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `errors` returns NodeDescription.daemon_errors. `on_info` is called on the event loop. `first_standby_check`
-    multiplies the time until the first standby sessions are opened.
+    `errors` returns NodeDescription.daemon_errors, and `reports` further NodeDescription.reports. `on_info` is called
+    on the event loop. `first_standby_check` multiplies the time until the first standby sessions are opened.
     """
 
     def __init__(
@@ -83,6 +84,7 @@ class Agent:
         images: Images | None = None,
         proxy: RouterProxy | None = None,
         errors: Callable[[], tuple[str, ...]] = tuple,
+        reports: Callable[[], tuple[NodeReport, ...]] = tuple,
         version: str = "",
         timeout_factor: int = 1,
         first_standby_check: float = 1.0,
@@ -108,7 +110,8 @@ class Agent:
         self._followers += [ImagesFollower(images)] if images is not None else []
         self._accepts_images = images is not None
         self._version = version
-        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors)
+        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports)
+        self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)
         self._keeping: asyncio.Task[None] | None = None

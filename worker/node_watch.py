@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from core.faults import describe
 from core.logs import logger
-from core.model import NodeDescription
+from core.model import NodeDescription, NodeReport
 from worker.executor import Executor
 from worker.network import Networks
 from worker.notices import recent_repairs
@@ -33,6 +33,7 @@ class NodeWatch:
         volumes: Volumes | None,
         on_change: Callable[[], None],
         errors: Callable[[], tuple[str, ...]],
+        reports: Callable[[], tuple[NodeReport, ...]] = tuple,
     ) -> None:
         self.description = NodeDescription()
         self._executor = executor
@@ -40,6 +41,7 @@ class NodeWatch:
         self._volumes = volumes
         self._on_change = on_change
         self._errors = errors
+        self._reports = reports
         self._down_since: float | None = None
         self._wake = asyncio.Event()
         executor.on_change(self.check_now)
@@ -79,7 +81,7 @@ class NodeWatch:
             found,
             network_features=self._networks.features,
             network_problems=tuple(report.message for report in problems),
-            reports=(*problems, *recent_repairs()),
+            reports=(*problems, *recent_repairs(), *self._reports()),
             encryption_problem=self._networks.encryption_problem,
             host_subnets=self._networks.host_subnets,
             host_routes=(*self._networks.host_routes, *found.host_routes),

@@ -1,12 +1,39 @@
-"""Finds out on which kind of filesystem a path is."""
+"""Finds out on which kind of filesystem a path is and how full it is, and reserves space."""
 
+import ctypes
 import os
 from pathlib import Path
+from typing import NamedTuple
 
 _NETWORK_TYPES = frozenset(
     "nfs nfs4 cifs smb3 ceph glusterfs lustre gpfs beegfs gfs2 ocfs2 afs 9p virtiofs vboxsf fuse.glusterfs fuse.ceph "  # noqa: SIM905
     "fuse.ceph-fuse fuse.sshfs fuse.s3fs fuse.rclone fuse.juicefs fuse.seaweedfs fuse.mfs fuse.gcsfuse".split()
 )
+_KEEP_SIZE = 1
+"""FALLOC_FL_KEEP_SIZE."""
+
+
+class Space(NamedTuple):
+    """Bytes, as `df` counts them: without the blocks that only root may use."""
+
+    used: int
+    free: int
+
+    @property
+    def share(self) -> float:
+        """The used part, from 0 to 1."""
+        return self.used / max(1, self.used + self.free)
+
+
+def space_of(path: Path) -> Space:
+    """Return the space of the filesystem that has the path. Raises OSError."""
+    disk = os.statvfs(path)
+    return Space((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
+
+
+def reserve(descriptor: int, size: int) -> bool:
+    """Allocate the first `size` bytes of a file without changing its length. Return whether this has worked."""
+    return not ctypes.CDLL(None).fallocate(descriptor, _KEEP_SIZE, ctypes.c_int64(0), ctypes.c_int64(size))
 
 
 def is_on_network(path: Path) -> bool:

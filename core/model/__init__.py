@@ -30,6 +30,7 @@ from core.model.images import (
     ImageSource,
     ImageSpec,
     ImageStatus,
+    NeededImages,
     NodeImages,
 )
 from core.model.ingress import (
@@ -55,6 +56,7 @@ from core.model.network import (
     NetworkUpdate,
     Subnet,
 )
+from core.model.notifiers import Alert, Notification, NotifierSpec
 from core.model.objects import (
     AttachedContainer,
     BackupTarget,
@@ -69,6 +71,7 @@ from core.model.objects import (
     Meta,
     Network,
     Node,
+    Notifier,
     Peers,
     Rebalance,
     Release,
@@ -183,6 +186,7 @@ from core.model.volumes import (
 __all__ = [
     "AcmeAccount",
     "AcmeSettings",
+    "Alert",
     "AttachedContainer",
     "AutoscaleStep",
     "Availability",
@@ -250,6 +254,7 @@ __all__ = [
     "Meta",
     "Mount",
     "MountType",
+    "NeededImages",
     "Network",
     "NetworkAck",
     "NetworkAddress",
@@ -270,6 +275,9 @@ __all__ = [
     "NodeStatus",
     "NodeVerdict",
     "NodeVolumes",
+    "Notification",
+    "Notifier",
+    "NotifierSpec",
     "Objection",
     "PathKind",
     "PathOrder",

@@ -92,6 +92,13 @@ class CachedImage:
 
 
 @dataclass(frozen=True, slots=True)
+class NeededImages:
+    """The images that services and kept releases need, under their names in an engine."""
+
+    names: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class ImageOrders:
     """The changes of a node's orders. The first message of a session is complete."""
 
@@ -103,6 +110,8 @@ class ImageOrders:
     """All references in the node's latest `NodeImages.in_engine` whose images the cluster no longer stores."""
     cached: tuple[CachedImage, ...] = ()
     """Always complete."""
+    needed: NeededImages | None = None
+    """The response to a new value of `NodeImages.clean_up`."""
 
 
 # Reported by nodes
@@ -127,3 +136,5 @@ class NodeImages:
     """The copies that the node must hold. An image that is not listed keeps its last state."""
     in_engine: tuple[str, ...] = ()
     """The references of the cluster's images that the node's engine has."""
+    clean_up: int = 0
+    """The number of the clean-up that waits for `ImageOrders.needed`, because the node is short of space; else 0."""

@@ -21,6 +21,8 @@ class LogOptions:
     """The number of lines to return from the end of each task's log; negative for all."""
     details: bool = False
     """Whether to include the labels and environment variables that the log driver adds."""
+    grep: tuple[str, ...] = ()
+    """If not empty, only lines with one of these texts are returned. `tail` counts all lines."""
 
 
 class LogLine(NamedTuple):
@@ -35,6 +37,14 @@ class LogLine(NamedTuple):
     """The line with its line end."""
     details: str = ""
     """The log driver's additions as `key=value,key=value`; empty unless `LogOptions.details` is set."""
+
+
+def matching(lines: Sequence[LogLine], texts: Sequence[str]) -> Sequence[LogLine]:
+    """Return the lines that contain one of `texts`, without regard to case; all lines if there is no text."""
+    if not texts:
+        return lines
+    folded = [text.casefold() for text in texts]
+    return [line for line in lines if any(map(line.data.decode(errors="replace").casefold().__contains__, folded))]
 
 
 def in_batches(lines: Sequence[LogLine]) -> Iterator[Sequence[LogLine]]:

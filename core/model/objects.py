@@ -9,6 +9,7 @@ from core.model.certificates import CertificateSpec, PendingOrder
 from core.model.cron import CronStatus
 from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
+from core.model.notifiers import Alert, Notification, NotifierSpec
 from core.model.paths import HostPathSpec, PathState
 from core.model.releases import ReleaseCause, ReleasedObject, ReleasedService, ReleaseMark, ReleaseOptions
 from core.model.router_messages import RouteError
@@ -156,6 +157,8 @@ class FailureStreak:
     last: TaskStatus = field(default_factory=TaskStatus)
     node_id: str = ""
     """The node of the last one."""
+    first_id: str = ""
+    """The id of the first one, which is kept for its log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,6 +221,8 @@ class Task:
     main: MainTask | None = None
     """Set if the task is a sidecar."""
     peers: Peers | None = None
+    log_limit: int = 0
+    """The cluster's limit for the task's log, in bytes; 0 for none."""
 
     @property
     def shown_slot(self) -> int:
@@ -276,6 +281,8 @@ class Cluster:
     """A prefix length; 0 for the default length."""
     data_path_port: int = 0
     """0 for the default port."""
+    former_nodes: tuple[NodeSpec, ...] = ()
+    """After a restore: the labels of the nodes that have not joined again, each with the hostname as `name`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,6 +389,8 @@ class Volume:
     """Why the latest removal failed."""
     removed: bool = False
     """Whether a user has removed the volume. The object is deleted when `removals` are done."""
+    awaits_restore: bool = False
+    """Whether the leader must restore the newest backup, because the cluster was recovered without its nodes."""
 
     @property
     def labels(self) -> Mapping[str, str]:
@@ -396,11 +405,19 @@ class Volume:
 
 @dataclass(frozen=True, slots=True)
 class BackupTarget:
-    """A place for backups of volumes."""
+    """A place for backups of volumes and of the cluster."""
 
     id: str = ""
     meta: Meta = field(default_factory=Meta)
     spec: BackupTargetSpec = field(default_factory=BackupTargetSpec)
+    cluster_backup: VolumeRuns = field(default_factory=VolumeRuns)
+    check: VolumeRuns = field(default_factory=VolumeRuns)
+    """The checks of all repositories. `data_at` is the time of the last one that has passed."""
+    passed_checks: int = 0
+    """Selects the part of the data that the next check reads."""
+
+    def repository(self, name: str) -> str:
+        return f"{self.spec.url.rstrip('/')}/{name}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -541,6 +558,24 @@ class ReleaseResult:
     """The one-shot services that a rollback leaves alone."""
 
 
+@dataclass(frozen=True, slots=True)
+class Notifier:
+    """A receiver of messages. `alerts` and `queue` change together, so a new leader continues where the last ended."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: NotifierSpec = field(default_factory=NotifierSpec)
+    alerts: tuple[Alert, ...] = ()
+    queue: tuple[Notification, ...] = ()
+    """The messages that the receiver has not accepted yet, oldest first."""
+    dropped: int = 0
+    """The number of messages before the first of `queue` that were dropped because it was full."""
+    error: str = ""
+    """Why the latest attempt has failed."""
+    sent_at: int = 0
+    """When the receiver last accepted a message. For a heartbeat: the first of its successes in a row."""
+
+
 StoreObject = (
     Cluster
     | Node
@@ -557,4 +592,5 @@ StoreObject = (
     | Router
     | Certificate
     | Release
+    | Notifier
 )

@@ -242,6 +242,12 @@ class ClusterSpec:
     """`safe`, else `swarm` or empty. Clients choose the defaults of a deployment by it."""
     release_history: int | None = None
     """The number of each stack's successful releases that a rollback can restore; None is 0."""
+    log_limit: int | None = None
+    """The bytes at which a task's log is rotated, unless something else limits it; 0 is off. None if never set."""
+    backup: str = ""
+    """The plan of the cluster's own backups, like that of a volume; `off` or empty for none."""
+    backup_check: int | None = None
+    """The interval of the checks of backup targets; 0 is off, and None the default."""
 
 
 @dataclass(frozen=True, slots=True)

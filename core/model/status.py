@@ -26,6 +26,8 @@ class ReportCode(StrEnum):
     """VXLAN packets do not pass between this node and the nodes with the `ids`. No ids: none that it probes."""
     REPAIR = "repair"
     """The node has removed or moved damaged data."""
+    DISK = "disk"
+    """A disk is almost full, or will soon be full."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +81,7 @@ class NodeDescription:
     encryption_problem: str = ""
     """Why the node lacks the network feature `wireguard`, with advice. It matters only for encrypted networks."""
     reports: tuple[NodeReport, ...] = ()
-    """The `network_problems` with their codes, and recent repairs. Empty before version 0.4.0."""
+    """The `network_problems` with their codes, recent repairs, and full disks. Empty before version 0.4.0."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -108,7 +108,7 @@ class BackupSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class VolumeRuns:
-    """The state of a volume's backups, or of its standby copy."""
+    """The state of a volume's backups or standby copy, or of the leader's runs on a backup target."""
 
     run_id: str = ""
     """Set while a run is in progress."""
@@ -346,6 +346,10 @@ class VolumeJob:
     """For RESTORE from STANDBY: the volume whose standby copy is used."""
     data_at: int = 0
     """For CHECK_BACKUP, and RESTORE from LATEST: fail if all snapshots are older than this."""
+    keeps_all: bool = False
+    """For BACKUP: delete no snapshot, because a check reads the repository."""
+    without_lock: bool = False
+    """For RESTORE: write nothing to the repository."""
 
 
 @dataclass(frozen=True, slots=True)

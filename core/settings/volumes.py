@@ -158,7 +158,8 @@ def _choice(kind: type[E], text: str) -> E:
         raise InvalidArgument(f"use {', '.join(others)} or {last}") from None
 
 
-def _backup(text: str) -> BackupPlan | None:
+def parse_backup(text: str) -> BackupPlan | None:
+    """Return None for `off`. Raises InvalidArgument."""
     if _is_off(text):
         return None
     target, options = _words(text, ("every", "keep", "cron", "timezone"), _BACKUP_EXAMPLE)
@@ -234,7 +235,7 @@ class Settings:
         "With all, a start-first update runs two tasks on the volume.", default="one")
     group: str = setting(GROUP, str, "",
         "A new volume gets the home of the others in its group, if its task can run there.", default="", values="text")
-    backup: BackupPlan | None = setting(BACKUP, _backup, "plan",
+    backup: BackupPlan | None = setting(BACKUP, parse_backup, "plan",
         "A backup target with an interval or a cron schedule, and the snapshots to keep, like "
         "'offsite every=1h keep=24h,7d,4w' or 'offsite cron=30 2 * * * timezone=Europe/Berlin', or off.", default=_OFF,
         values="`TARGET [every=INTERVAL] [keep=COUNTS]`, `TARGET cron=SCHEDULE [timezone=ZONE] [keep=COUNTS]`, `off`")

@@ -383,6 +383,7 @@ def _pass_on(
         ports=ports,
         peers=peers_of(tx, task),
         log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
+        log_limit=(cluster and cluster.spec.log_limit) or 0,
         addresses=addresses,
     )
 

@@ -211,6 +211,10 @@ class LeaderApi(Protocol):
         """Store a user's command for the volume with this name or id. The nodes execute it later."""
         ...
 
+    async def request_run(self, ref: str, is_check: bool) -> None:
+        """Let the leader check a backup target, or back the cluster up to it. The target's object shows the result."""
+        ...
+
     async def update_router(
         self, version: int, spec: RouterSpec, restart: bool = False, renew_image: bool = False, by: str = ""
     ) -> None:
@@ -291,7 +295,11 @@ class ControlApi(LeaderApi, Protocol):
         ...
 
     async def object_findings(self) -> list[Finding]:
-        """Return the findings about nodes, volumes, paths and images."""
+        """Return the findings about all objects except services."""
+        ...
+
+    async def risks(self, managers: Sequence[Node]) -> list[Finding]:
+        """Return what the failure of each node would cost. `managers` have the reachability that the leader sees."""
         ...
 
     async def task_findings(self, ref: str) -> list[Finding]: ...

@@ -6,12 +6,14 @@ from core.docker.image_cache import OFF
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
 from core.model import Cluster, ClusterSpec
 from core.settings.releases import SAFE, SINCE, SWARM
+from core.settings.volumes import parse_backup
 from identity.certificates import root_fingerprint
 from identity.root import check_root, create_root
 from manager.ca.cluster import rotate_tokens, with_unlock_key
 from manager.ca.rotation import begin_rotation, signing
 from manager.control.api import Rotations
 from manager.state.store import Transaction, View
+from manager.storage.volumes.runs import why_no_target
 
 
 def read_cluster(view: View) -> Cluster:
@@ -34,7 +36,8 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     """Replace the cluster's spec, and the tokens and keys that `rotations` selects.
 
     Raise OutOfSequence if `version` is outdated, and InvalidArgument if the new root certificate is unusable. Raise
-    FailedPrecondition if the current root certificate has expired, or if a node is too old for the release policy.
+    FailedPrecondition if the current root certificate has expired, if a node is too old for the release policy,
+    or if the backup target does not exist.
     """
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
@@ -46,12 +49,25 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
         image_cache="" if spec.image_cache == OFF else spec.image_cache or cluster.spec.image_cache,
         release_policy="" if spec.release_policy == SWARM else spec.release_policy or cluster.spec.release_policy,
         release_history=cluster.spec.release_history if spec.release_history is None else spec.release_history or None,
+        log_limit=cluster.spec.log_limit if spec.log_limit is None else spec.log_limit,
+        backup=_backup_plan(tx, spec.backup, cluster.spec.backup),
+        backup_check=cluster.spec.backup_check if spec.backup_check is None else spec.backup_check,
     )
     if spec.release_policy == SAFE != cluster.spec.release_policy:
         _check_node_levels(tx)
     forced = spec.force_rotate != cluster.spec.force_rotate
     cluster = rotate_tokens(replace(cluster, spec=spec), worker=rotations.worker_token, manager=rotations.manager_token)
     tx.update(_with_root(with_unlock_key(cluster, rotate=rotations.unlock_key), rotations, forced, now))
+
+
+def _backup_plan(view: View, given: str, present: str) -> str:
+    if given in ("", present):
+        return present
+    if (plan := parse_backup(given)) is None:
+        return ""
+    if reason := why_no_target(view, plan.target):
+        raise FailedPrecondition(reason)
+    return given
 
 
 def _check_node_levels(view: View) -> None:

@@ -67,6 +67,7 @@ from manager.diagnosis import Finding, RouteCheck, ServiceStatus, of_task
 from manager.diagnosis.cluster import completed
 from manager.diagnosis.counts import KnownCounts, TaskCounts
 from manager.diagnosis.known import KnownFindings
+from manager.diagnosis.risks import risks_of
 from manager.images import catalog
 from manager.networks.encryption_problems import with_encryption_problems
 from manager.networks.overlaps import with_overlaps
@@ -82,8 +83,9 @@ from manager.routing.settings import router_of, router_service
 from manager.state.replicator import Replicator
 from manager.state.store import STORED, Kind, Store, Transaction, View, lookup
 from manager.state.store.kinds import without_key
-from manager.state.store.level import TooNew
+from manager.state.store.level import TooNew, level_of
 from manager.state.version_skew import check_kind, too_new_error
+from manager.storage import targets
 from manager.storage.volumes import commands
 from manager.streams.watch import Changes, Selector, Watches
 from proto import streams_pb2
@@ -330,6 +332,10 @@ class Control:
         await self._read_barrier()
         return self._findings.of_objects(self._clock.now())
 
+    async def risks(self, managers: Sequence[Node]) -> list[Finding]:
+        await self._read_barrier()
+        return await self._explain(lambda copy: list(risks_of(copy.tx, managers, new_id, copy.now)))
+
     async def task_findings(self, ref: str) -> list[Finding]:
         await self._read_barrier()
         return of_task(self._store, find_newest_task(self._store, ref), self._clock.now())
@@ -414,6 +420,12 @@ class Control:
         check_kind(Volume, self._members(), self._store)
         made_id, now = new_id(), self._clock.now()
         await self._replicator.update(lambda tx: commands.apply(tx, _by_name(tx, command), made_id, now))
+
+    async def request_run(self, ref: str, is_check: bool) -> None:
+        now = self._clock.now()
+        if level_of(self._store) < targets.SINCE:
+            raise too_new_error(TooNew("a run on a backup target", targets.SINCE), self._members(), self._store)
+        await self._replicator.update(lambda tx: targets.request_run(tx, ref, is_check, now))
 
     async def check_kind(self, kind: Kind) -> None:
         await self._read_barrier()

@@ -18,6 +18,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Notifier,
     Release,
     Router,
     Secret,
@@ -32,9 +33,11 @@ from manager.control.cluster import without_keys
 from manager.control.filters import Selection
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.control.validation.checks import check_size
+from manager.notifications import notifiers
 from manager.routing.certificates import commands as certificates
 from manager.state.store import STORED, Transaction, View
-from manager.state.store.kinds import without_key, without_private_keys, without_router_keys
+from manager.state.store.kinds import without_key, without_private_keys, without_router_keys, without_url
+from manager.storage import targets
 from manager.storage.paths import commands as paths
 from manager.storage.volumes import commands
 
@@ -65,7 +68,7 @@ class ControlKind(Generic[T]):
 
 
 def _checked_writes(
-    kind: type[T], check_new: Callable[[View, Any], None], check_unused: Callable[[View, T], None]
+    kind: type[T], check_new: Callable[[View, Any], None], check_unused: Callable[[View, T], None] | None = None
 ) -> Writes:
     """Return the writes of a kind whose objects are stored as given, and deleted at once."""
     return Writes(
@@ -102,9 +105,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(Task, filters.filter_tasks),
     ControlKind(AttachedContainer),
     ControlKind(Volume, filters.filter_volumes),
-    ControlKind(
-        BackupTarget, writes=_checked_writes(BackupTarget, commands.check_target, commands.check_target_unused)
-    ),
+    ControlKind(BackupTarget, writes=_checked_writes(BackupTarget, commands.check_target, targets.check_unused)),
     ControlKind(Image, public=without_key),
     ControlKind(HostPath, writes=Writes(paths.check_spec, paths.adopt, paths.forget)),
     ControlKind(Router, public=without_router_keys),
@@ -112,6 +113,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
         Certificate, public=without_private_keys, writes=Writes(check_size, certificates.request, certificates.remove)
     ),
     ControlKind(Release),
+    ControlKind(Notifier, public=without_url, writes=_checked_writes(Notifier, notifiers.check_new)),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

@@ -5,23 +5,33 @@ from dataclasses import replace
 
 from core.model import Node, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
+from core.versions import mixed_versions
 from manager.diagnosis.nodes import of_nodes, subject_of_node
 from manager.diagnosis.releases import of_releases
 from manager.diagnosis.route_check import RouteCheck
 from manager.images.findings import of_images
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, subject_of
+from manager.notifications.notifiers import of_notifiers
+from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind, about, subject_of
 from manager.state.store import View
 from manager.storage.paths.advice import of_paths
+from manager.storage.targets import of_targets
 from manager.storage.volumes.findings import of_volumes
 from manager.workloads.autoscaler.findings import of_autoscaler
 
-_CLUSTER = Subject(SubjectKind.CLUSTER)
 _ORDER = {kind: number for number, kind in enumerate(SubjectKind)}
 
 
 def of_objects(view: View, now: int) -> list[Finding]:
-    """Return the findings about nodes, volumes, paths, images and stacks."""
-    return [*of_nodes(view), *of_volumes(view, now), *of_paths(view), *of_images(view), *of_releases(view, now)]
+    """Return the findings about all objects except services."""
+    of_data = (*of_volumes(view, now), *of_targets(view, now), *of_paths(view), *of_images(view))
+    return [*_of_versions(view), *of_notifiers(view), *of_nodes(view), *of_data, *of_releases(view, now)]
+
+
+def _of_versions(view: View) -> Iterator[Finding]:
+    described = (node.description for node in view.nodes() if node.description and node.description.hostname)
+    if message := mixed_versions((item.hostname, item.version) for item in described):
+        command = "pyswarm node upgrade"
+        yield Finding(Code.VERSIONS, Severity.WARNING, message, "to upgrade all", command=command, subject=CLUSTER)
 
 
 def of_managers(nodes: Iterable[Node]) -> Iterator[Finding]:
@@ -41,7 +51,7 @@ def of_managers(nodes: Iterable[Node]) -> Iterator[Finding]:
         )
     if len(managers) == 2 and not lost:
         message = "two managers tolerate no failure: if either fails, the cluster cannot be changed"
-        yield Finding(Code.QUORUM, Severity.WARNING, message, "add a third, or demote one", subject=_CLUSTER)
+        yield Finding(Code.QUORUM, Severity.WARNING, message, "add a third, or demote one", subject=CLUSTER)
 
 
 def completed(
@@ -62,5 +72,5 @@ def merged(findings: Iterable[Finding]) -> Sequence[Finding]:
 
 
 def _order(finding: Finding) -> tuple[int, str, str, int]:
-    subject = finding.subject or _CLUSTER
+    subject = finding.subject or CLUSTER
     return _ORDER[subject.kind], subject.name, subject.id, finding.severity

@@ -34,7 +34,7 @@ class KnownFindings:
         return status
 
     def of_objects(self, now: int) -> list[Finding]:
-        """Return the findings about nodes, volumes, paths, images and stacks."""
+        """Return the findings about all objects except services."""
         if now not in self._of_objects[0]:
             self._of_objects = range(now, now + _LONG), of_objects(self._store, now)
         return self._of_objects[1]

@@ -29,6 +29,7 @@ _CODES: dict[str, Code] = {
     ReportCode.NETWORK: Code.NETWORK,
     ReportCode.DATA_PATH: Code.DATA_PATH,
     ReportCode.REPAIR: Code.REPAIR,
+    ReportCode.DISK: Code.DISK,
     Code.DAEMON: Code.DAEMON,
 }
 """All other reports get the code HOST."""

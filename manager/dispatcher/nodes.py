@@ -58,10 +58,22 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
     state = NodeState.DOWN if description.engine_error else NodeState.READY
     registered = replace(node, status=NodeStatus(state, description.engine_error, addr), description=description)
+    if node.description is None:
+        registered = _with_former_labels(tx, registered, description.hostname)
     if node.status.state is NodeState.DOWN and node.volumes is not None:
         # After a reboot, a filesystem may not be mounted. So tasks wait for the node's next report about paths.
         registered = replace(registered, volumes=replace(node.volumes, paths=()))
     _update(tx, node, registered)
+
+
+def _with_former_labels(tx: Transaction, node: Node, hostname: str) -> Node:
+    """Give a new node the labels that the node with its hostname had before the cluster was restored."""
+    cluster = tx.cluster
+    former = next((spec for spec in cluster.former_nodes if spec.name == hostname), None) if cluster else None
+    if cluster is None or former is None:
+        return node
+    tx.update(replace(cluster, former_nodes=tuple(spec for spec in cluster.former_nodes if spec is not former)))
+    return replace(node, spec=replace(node.spec, labels={**former.labels, **node.spec.labels}))
 
 
 def is_registered(node: Node | None, description: NodeDescription, addr: str) -> bool:

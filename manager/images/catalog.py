@@ -127,9 +127,9 @@ def remove_image(tx: Transaction, ref: str) -> None:
     tx.delete(Image, image.id)
 
 
-def prune_images(tx: Transaction, now: int, min_age: int, kept_builds: int) -> list[Image]:
+def prune_images(tx: Transaction, now: int, min_age: int, kept_builds: int, needs_space: bool = False) -> list[Image]:
     """Delete the unused images, and return them."""
-    unused = unused_images(tx, now, min_age, kept_builds)
+    unused = unused_images(tx, now, min_age, kept_builds, needs_space)
     for image in unused:
         tx.delete(Image, image.id)
     return unused

@@ -4,16 +4,17 @@ from functools import partial
 from weakref import WeakKeyDictionary
 
 from core.codec import encode
-from core.docker.images import SINCE, images_of
+from core.docker.images import KEPT_BUILDS, MIN_AGE, SINCE, images_of
 from core.ids import IdSource
-from core.model import Task
+from core.model import Image, Task
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.images.cache import is_cache_on, switches_cache
+from manager.images.catalog import prune_images
 from manager.images.downloads import Downloader, ImageDownloads
 from manager.images.node_orders import ImageChanges, NodeImageOrders
 from manager.images.orders import record_status
 from manager.state.replicator import Replicator
-from manager.state.store import Commit
+from manager.state.store import Commit, Transaction
 from manager.state.store.level import level_of
 from manager.storage.feed import VolumeFeed
 from proto import dispatcher_pb2 as pb
@@ -66,4 +67,9 @@ class ImageFeed(Feed):
         for image, status in self._sent[session].receive(self.term.store, message):
             decide = partial(record_status, node_id=session.node_id, status=status)
             self.term.write(session, decide, encode(image).ByteSize())
+        if self._sent[session].needs_space and self.term.store.find(Image, "node", session.node_id):
+            self.term.write(session, self._free_space, 0)
         session.send(self)
+
+    def _free_space(self, tx: Transaction) -> None:
+        prune_images(tx, self.term.clock.now(), MIN_AGE, KEPT_BUILDS, needs_space=True)

@@ -14,6 +14,7 @@ from core.model import (
     ImageOrder,
     ImageOrders,
     ImageStatus,
+    NeededImages,
     Node,
     NodeImages,
     TaskSpec,
@@ -25,6 +26,7 @@ from manager.images.cache import fits, is_cache_on
 from manager.images.catalog import MAX_IMAGES
 from manager.images.holders import is_up
 from manager.images.orders import order_for, with_status
+from manager.images.usage import needed_in_engines
 from manager.state.store import Event, View
 from manager.storage.feed import MAX_ERROR
 from proto import model_pb2
@@ -69,6 +71,9 @@ class NodeImageOrders:
         self._cached: tuple[CachedImage, ...] = ()
         self._statuses: dict[str, ImageStatus] = {}
         self._in_engine: frozenset[str] = frozenset()
+        self._clean_up = 0
+        self.needs_space = False
+        """Whether the agent waits for the list of needed images."""
 
     def note(self, changes: ImageChanges) -> bool:
         """Return whether the changes concern this node."""
@@ -87,9 +92,10 @@ class NodeImageOrders:
         removed = tuple(sorted(self._sent.keys() - wanted.keys()))
         deleted = tuple(sorted(name for name in self._in_engine if not _is_stored(view, name)))
         self._outdated.clear()
-        if not (self._is_first or changed or removed or deleted != self._deleted or cached != self._cached):
+        needed, self.needs_space = NeededImages(needed_in_engines(view)) if self.needs_space else None, False
+        if not (self._is_first or changed or removed or needed or (deleted, cached) != (self._deleted, self._cached)):
             return None
-        message = ImageOrders(self._is_first, changed, removed, deleted, cached)
+        message = ImageOrders(self._is_first, changed, removed, deleted, cached, needed)
         self._sent |= {order.image_id: order for order in changed}
         for image_id in removed:
             del self._sent[image_id]
@@ -105,6 +111,8 @@ class NodeImageOrders:
         report = decode(NodeImages, message)
         before, self._statuses = self._statuses, {status.image_id: status for status in report.images}
         self._in_engine = frozenset(report.in_engine)
+        self.needs_space |= report.clean_up not in (0, self._clean_up)
+        self._clean_up = report.clean_up
         found = []
         for image_id, status in self._statuses.items():
             image = view.get(Image, image_id)

@@ -11,6 +11,7 @@ from core.docker.images import (
     KEPT_BUILDS,
     MIN_AGE,
     PROJECT_PATH,
+    engine_name,
     images_of,
     is_cluster_image,
     reference_of,
@@ -20,7 +21,7 @@ from core.model import Image, Router, TaskSpec
 from core.settings.labels import STACK, STACK_RECORD
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy
-from manager.queries.releases import pins
+from manager.queries.releases import kept_specs, pins
 from manager.queries.tasks import is_dead
 from manager.state.store import View
 
@@ -39,8 +40,20 @@ def users_by_image(view: View) -> Users:
     return {reference: list(users) for reference, users in found.items()}
 
 
-def unused_images(view: View, now: int, min_age: int = MIN_AGE, kept_builds: int = KEPT_BUILDS) -> list[Image]:
-    """Return the images that nothing uses, except the last builds of each name and images younger than `min_age`."""
+def needed_in_engines(view: View) -> tuple[str, ...]:
+    """Return the names of the images that a node must not delete, of the cluster and of registries."""
+    specs = [spec for service in view.services() for spec in (service.spec, service.previous_spec) if spec]
+    named = (spec.task.container.image for spec in (*specs, *kept_specs(view)))
+    return tuple(sorted(set(map(engine_name, (*named, *users_by_image(view))))))
+
+
+def unused_images(
+    view: View, now: int, min_age: int = MIN_AGE, kept_builds: int = KEPT_BUILDS, needs_space: bool = False
+) -> list[Image]:
+    """Return the images that nothing uses, except the last builds of each name and images younger than `min_age`.
+
+    With `needs_space`, earlier builds are returned at any age.
+    """
     images = sorted(view.all(Image), key=lambda image: (-image.pushed_at, image.id))
     users = users_by_image(view) if images else {}
     builds: dict[str, int] = defaultdict(int)
@@ -49,7 +62,8 @@ def unused_images(view: View, now: int, min_age: int = MIN_AGE, kept_builds: int
         # Earlier versions of a project's files may contain passwords, so they are not kept without a use.
         is_build = bool(image.pushed_at and image.holders) and not image.spec.labels.keys() & {PROJECT_PATH, ORIGIN}
         builds[image.spec.name] += is_build
-        is_recent = now - last_upload(image) < min_age or (is_build and builds[image.spec.name] <= kept_builds)
+        is_young = now - last_upload(image) < min_age and not (is_build and needs_space)
+        is_recent = is_young or (is_build and builds[image.spec.name] <= kept_builds)
         if not is_recent and reference_of(image.spec) not in users:
             unused.append(image)
     return unused

@@ -83,7 +83,8 @@ class Reaper:
 
         Keep the newest ended task until its replacement starts, because the restart delay is computed from both
         tasks. Always keep it during an update, because it can show that the slot is already updated. Also keep the
-        task that has made a release fail, for its log.
+        task that has made a release fail, for its log. The first task of a crash loop is deleted last but one, because
+        its log may be the only one with the cause.
         """
         cluster, service = tx.cluster, tx.service(task.service_id)
         if cluster is None or service is None or cluster.spec.task_history_limit < 0:
@@ -101,6 +102,8 @@ class Reaper:
         # Tasks that have not ended also count towards the limit. With `max_attempts`, at most one of them counts:
         # more of them would displace ended tasks that show the number of restarts.
         kept = max(limit - (min(others, 1) if attempts else others), needed)
+        if len(ended) > kept and (streak := tasks[-1].failures) is not None:
+            ended[:-1] = sorted(ended[:-1], key=lambda other: other.id == streak.first_id)
         for other in ended[: max(0, len(ended) - kept)]:
             if other.id != failed_task_id(tx, service):
                 tx.delete(Task, other.id)

@@ -1,6 +1,6 @@
 """Decides which volumes are bound to a home, and which tasks must run there."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 from typing import NamedTuple
 
@@ -203,7 +203,12 @@ def claimants(view: View, volume: Volume) -> list[Task]:
 
 
 def moving_together(view: View, volume: Volume) -> list[Volume]:
-    """Return the volume, and all volumes of its home that must stay with it because a task or a group uses both."""
+    """Return the volume, and all volumes of its home that must stay with it."""
+    return used_together(view, volume, lambda other: other.node_id == volume.node_id)
+
+
+def used_together(view: View, volume: Volume, counts: Callable[[Volume], bool]) -> list[Volume]:
+    """Return the volume, and those that a task or a group uses with it, directly or through others that count."""
     found, unchecked = {volume.id: volume}, [volume]
     while unchecked:
         for service, slot, mounted in slots_using(view, unchecked.pop().spec.name):
@@ -212,7 +217,7 @@ def moving_together(view: View, volume: Volume) -> list[Volume]:
                 if all(binding.mounted.name != mounted.name for binding in bindings):
                     continue
                 for other in (binding.volume for binding in bindings):
-                    if other is not None and other.node_id == volume.node_id and other.id not in found:
+                    if other is not None and counts(other) and other.id not in found:
                         found[other.id] = other
                         unchecked.append(other)
     return list(found.values())

@@ -74,6 +74,14 @@ class Code(StrEnum):
     """Background work of a node's daemon has failed."""
     REPAIR = "repair"
     """In the last 24 hours, a node has removed a damaged image or undone an interrupted copy into a volume."""
+    DISK = "disk"
+    """A node's disk is 85 % full, or will be full within two days."""
+    VERSIONS = "versions"
+    """The nodes run different versions of pyswarm."""
+    BACKUP = "backup"
+    """The cluster's own backup has failed or is overdue, or a backup target has failed its check."""
+    NOTIFIER = "notifier"
+    """A receiver of messages or of the heartbeat cannot be reached."""
     QUORUM = "quorum"
     """A manager cannot be reached, or the managers tolerate no failure."""
     UPDATE = "update"
@@ -110,12 +118,24 @@ class Code(StrEnum):
     """What the autoscaler measures, and why it does not act."""
     SIDECAR = "sidecar"
     """A sidecar has a problem, or waits for its main service."""
+    OUTAGE = "outage"
+    """Only among the risks: services that would stay down without a node."""
+    FEWER_TASKS = "fewer-tasks"
+    """Only among the risks: services that would keep running with fewer tasks."""
+    INTERRUPTION = "interruption"
+    """Only among the risks: services that would be down until their tasks have started elsewhere."""
+    DATA_LOSS = "data-loss"
+    """Only among the risks: what would be lost with a node's disk."""
+    LOG_LIMIT = "log-limit"
+    """Only among the risks: logs are not rotated."""
 
 
 class SubjectKind(StrEnum):
     """Clients get these values, so they never change. The list of all findings has the members' order."""
 
     CLUSTER = "cluster"
+    NOTIFIER = "notifier"
+    BACKUP_TARGET = "backup-target"
     NODE = "node"
     VOLUME = "volume"
     PATH = "path"
@@ -132,6 +152,9 @@ class Subject(NamedTuple):
     kind: SubjectKind
     name: str = ""
     id: str = ""
+
+
+CLUSTER = Subject(SubjectKind.CLUSTER)
 
 
 class Remedy(NamedTuple):

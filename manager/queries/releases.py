@@ -78,14 +78,25 @@ def restorable(view: View, releases: Sequence[Release]) -> list[Release]:
 
 def pins(view: View) -> Iterator[tuple[str, Release]]:
     """Yield the image references, secret ids and config ids that releases need, each with its release."""
+    for release, is_earlier in _kept(view):
+        yield from ((pin, release) for pin in (release.earlier_pins if is_earlier else release.pins))
+
+
+def kept_specs(view: View) -> Iterator[ServiceSpec]:
+    """Yield the specs that an active release or a rollback may still apply."""
+    for release, is_earlier in _kept(view):
+        specs = unpacked(release.specs)
+        yield from (specs.earlier if is_earlier else specs.wanted).values()
+
+
+def _kept(view: View) -> Iterator[tuple[Release, bool]]:
+    """Yield the releases whose specs are needed, each with whether these are its earlier specs."""
     for stack in sorted({release.stack for release in view.all(Release)}):
         releases = releases_of(view, stack)
         active = [item for item in releases if item.state in ACTIVE]
         if active or services_of(view, stack):
-            for release in (*active, *restorable(view, releases)):
-                yield from ((pin, release) for pin in release.pins)
-            for release in filter(None, (*active, last_change(releases[len(active) :]))):
-                yield from ((pin, release) for pin in release.earlier_pins)
+            yield from ((release, False) for release in (*active, *restorable(view, releases)))
+            yield from ((release, True) for release in (*active, last_change(releases[len(active) :])) if release)
 
 
 def differing_services(view: View, release: Release) -> list[str]:

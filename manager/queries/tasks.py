@@ -303,7 +303,7 @@ def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
         return new
     earlier = task.failures
     if earlier is None or run_time(task.status) >= _END_OF_STREAK:
-        earlier = FailureStreak(since=min(task.status.timestamp, now))
+        earlier = FailureStreak(since=min(task.status.timestamp, now), first_id=task.id)
     return replace(new, failures=replace(earlier, count=earlier.count + 1, last=task.status, node_id=task.node_id))
 
 

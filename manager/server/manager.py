@@ -1,7 +1,7 @@
 """One manager: its store, its Raft member, its gRPC services, and the leader's loops."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -10,7 +10,7 @@ import grpc
 from core.clock import Clock, WallClock
 from core.errors import FailedPrecondition, NotLeader, PyswarmError, Unavailable
 from core.event_loop import catch_up_with_grpc
-from core.faults import keep_all_running, keep_running
+from core.faults import Part, keep_all_running, keep_running
 from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
@@ -69,7 +69,7 @@ log = logger("manager")
 
 
 class Manager:
-    """Must be created on the event loop."""
+    """Must be created on the event loop. `leader_work` has further parts that run while this manager leads."""
 
     def __init__(
         self,
@@ -79,9 +79,11 @@ class Manager:
         *,
         bootstrap: bool,
         downloader: Downloader | None = None,
+        leader_work: "Callable[[Manager], Mapping[str, Part]]" = lambda manager: {},
     ) -> None:
         self.store = Store()
         self._config = config
+        self._leader_work = leader_work
         self._credentials = credentials
         self._raft = with_log_key(
             config.log_keys,
@@ -97,7 +99,7 @@ class Manager:
         )
         self._clock = clock
         replicator = Replicator(self.store, self._raft, clock)
-        self._replicator = replicator
+        self.replicator = replicator
         self.traffic = TrafficTable(self.store)
         self._readings = Readings()
         self._dispatcher = Dispatcher(
@@ -142,7 +144,7 @@ class Manager:
     def _new_control(self, clock: Clock) -> Control:
         return Control(
             self.store,
-            self._replicator,
+            self.replicator,
             clock,
             read_barrier=self._raft.read_barrier,
             members=self._raft.members,
@@ -262,7 +264,7 @@ class Manager:
         add_control_to_server(self._local_control, server)
         add_DispatcherServicer_to_server(DispatcherServicer(self._dispatcher, self._logs), server)
         add_StreamsServicer_to_server(self.streams, server)
-        attachments = AttachmentsServicer(self.store, self._replicator, self._until_connected)
+        attachments = AttachmentsServicer(self.store, self.replicator, self._until_connected)
         add_AttachmentsServicer_to_server(attachments, server)
         joining = bootstrap_server(self.authority, clock)
         for each, port, credentials in (
@@ -281,7 +283,7 @@ class Manager:
             tx.create(bootstrap.node)
             create_ingress_network(tx, new_id())
 
-        await self._replicator.update(create)
+        await self.replicator.update(create)
 
     async def _until_leading(self) -> None:
         try:
@@ -313,7 +315,7 @@ class Manager:
 
     async def _lead(self) -> None:
         clock = WallClock()
-        acme = AcmeIssuer(self.store, self._replicator, clock, self._local_control, self._pending_routes)
+        acme = AcmeIssuer(self.store, self.replicator, clock, self._local_control, self._pending_routes)
         issuers: dict[str, Issuer] = {ACME: acme, INTERNAL: InternalIssuer(self.store, clock)}
         parts = {
             "the dispatcher": self._dispatch,
@@ -322,9 +324,10 @@ class Manager:
             "the sampling of usage": self._sampler.run,
             "the change of roles": self._roles.run,
             "the raising of the feature level": self._levels.run,
-            "the issuing of certificates": lambda: IssuingLoop(self.store, self._replicator, clock, issuers).run(),
+            "the issuing of certificates": lambda: IssuingLoop(self.store, self.replicator, clock, issuers).run(),
             "the ACME client": acme.run,
             "the making of the router's image": self._router_images.run if self._router_images else None,
+            **self._leader_work(self),
         }
         await keep_all_running(parts)
 

@@ -5,22 +5,49 @@ Call the functions only while no manager runs on this node. They block the calli
 
 from collections.abc import Callable, Sequence, Set
 from dataclasses import replace
+from functools import partial
+from itertools import accumulate
 from pathlib import Path
 from typing import BinaryIO
 
+from core.codec import encode
 from core.errors import FailedPrecondition
 from core.ids import new_id
-from core.model import Availability, Cluster, Image, ImageHolder, Node, NodeStatus, Role, Task
+from core.model import (
+    Availability,
+    Certificate,
+    Cluster,
+    Image,
+    ImageHolder,
+    Node,
+    NodeSpec,
+    NodeStatus,
+    Notifier,
+    Release,
+    Role,
+    Router,
+    Service,
+    Task,
+    Volume,
+)
+from core.settings.volumes import BACKUP, STANDBY
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.control.nodes import forget_node
+from manager.queries.nodes import hostname_of
 from manager.state.backup import BlobData, read_copy
 from manager.state.log_keys import with_log_key
 from manager.state.store import Change, Store, Transaction, View, encode_entry
+from manager.state.store.level import level_of
+from manager.storage import targets
+from manager.storage.volumes.recovery import awaiting_restore
 from manager.workloads.cron_runs import restored
 from raft import MAX_COMMAND, create_from_copy, force_new_cluster
+
+_MOST_LABELS = MAX_COMMAND // 4
+"""In bytes. The cluster's object, which keeps the labels of former nodes, must fit into one Raft entry."""
 
 
 def remove_other_managers(
@@ -76,12 +103,25 @@ def restore(
         keep_blob(data)
         digests.add(data.blob.digest)
 
-    store = read_copy(file, passphrase, keep)
+    return start_from(read_copy(file, passphrase, keep), digests, folder, addr, host, now)
+
+
+def start_from(
+    store: Store,
+    blobs: Set[str],
+    folder: Path,
+    addr: str,
+    host: str,
+    now: int,
+    adapt: Callable[[Transaction], None] = lambda tx: None,
+) -> Credentials:
+    """Like `restore`, with a backup's store and the digests of this node's blobs. `adapt` changes the state."""
     key, csr = new_key_and_csr()
     node, issued = first_manager(_cluster(store), new_id(), csr, Availability.ACTIVE, now)
     node = replace(node, status=NodeStatus(addr=host))
-    changes = _changes(store, lambda tx: with_first_node(tx, node, now, digests))
-    store.apply(store.index + 1, b"", encode_entry(changes, now, store.spec))
+    for decide in (partial(with_first_node, first=node, now=now, blobs=blobs), adapt):
+        if changes := _changes(store, decide):
+            store.apply(store.index + 1, b"", encode_entry(changes, now, store.spec))
     credentials = Credentials(key, issued.certificate, issued.root)
     create_from_copy(folder, addr, credentials.identity, store.index, store.freeze()())
     return credentials
@@ -98,6 +138,8 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
         tx.delete(Task, task.id)
     for job in [service for service in tx.services() if service.cron is not None]:
         tx.update(restored(job, now))
+    if level_of(tx) >= targets.SINCE:
+        cluster = replace(cluster, former_nodes=_labels_of_nodes(tx))
     for node in list(tx.nodes()):
         cluster = with_removed_node(cluster, node, now)
         tx.delete(Node, node.id)
@@ -106,6 +148,47 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
         tx.update(replace(image, holders=(ImageHolder(first.id, now),) if is_restored else ()))
     tx.update(cluster)
     tx.create(first)
+
+
+def _labels_of_nodes(view: View) -> tuple[NodeSpec, ...]:
+    """Return the labels by hostname. Of several nodes with one name, the newest counts."""
+    nodes = sorted((node for node in view.nodes() if node.description), key=lambda node: node.meta.created_at)
+    labels = {spec.name: spec.labels for spec in _cluster(view).former_nodes}
+    labels |= {hostname_of(node): node.spec.labels for node in nodes}
+    specs = [NodeSpec(name, own) for name, own in labels.items() if own]
+    totals = accumulate(encode(spec).ByteSize() for spec in specs)
+    return tuple(spec for spec, total in zip(specs, totals, strict=True) if total <= _MOST_LABELS)
+
+
+def recover(tx: Transaction, url: str, credentials: bytes, at: int, volumes: Set[str], is_trial: bool) -> None:
+    """Adapt the state of a backup of the time `at` (ns), which was read from `url`. Request restores of `volumes`.
+
+    The target gets this URL and these credentials, because its server may have moved, or its keys may be new.
+    """
+    if (planned := targets.cluster_plan(tx)) is not None:
+        target = planned[0]
+        # The backup's own run is still in progress in its state. So it is repeated, and names the new manager.
+        backup = replace(target.cluster_backup, data_at=at, error="", failures=0)
+        tx.update(replace(target, spec=replace(target.spec, url=url), cluster_backup=backup))
+        if (secret := tx.secret_by_name(target.spec.secret)) is not None:
+            tx.update(replace(secret, spec=replace(secret.spec, data=credentials)))
+    for volume in tx.all(Volume):
+        if volume.spec.name in volumes:
+            tx.update(awaiting_restore(volume))
+    if is_trial:
+        _make_passive(tx)
+
+
+def _make_passive(tx: Transaction) -> None:
+    """Remove all that would start tasks, order certificates, send messages or write to a target."""
+    for kind in (Service, Release, Router, Certificate, Notifier):
+        for item in tx.all(kind):
+            tx.delete(kind, item.id)
+    for volume in tx.all(Volume):
+        labels = {**volume.spec.labels, BACKUP: "off", STANDBY: "off"}
+        tx.update(replace(volume, spec=replace(volume.spec, labels=labels)))
+    cluster = _cluster(tx)
+    tx.update(replace(cluster, spec=replace(cluster.spec, backup="", backup_check=0)))
 
 
 def _cluster(view: View) -> Cluster:

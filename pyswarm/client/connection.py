@@ -108,6 +108,11 @@ class Client:
         self._check_engine()
         return int(self._fetch("GET", "/_ping")[0].getheader(LEVEL_HEADER, FIRST))
 
+    def require_level(self, level: int, what: str) -> None:
+        """Raise FailedPrecondition if the daemon is too old for `what`."""
+        if self.feature_level() < level:
+            raise FailedPrecondition(f"the daemon at {self.host} is too old for {what}: run `pyswarm node upgrade`")
+
     @overload
     def get(self, path: Literal["/info"]) -> api.Info: ...
     @overload

@@ -103,6 +103,25 @@ class Contexts:
             self.save(replace(context, hosts=(*context.hosts, str(address))))
         return is_new
 
+    def remove_host(self, name: str, address: SshAddress) -> bool:
+        """Remove a host from a context, unless it is the only one. Return whether it was removed."""
+        context = self.get(name)
+        others = tuple(host for host in context.hosts if host != str(address))
+        if is_removed := 0 < len(others) < len(context.hosts):
+            self.save(replace(context, hosts=others))
+        return is_removed
+
+    def remember_login(self, node_id: str, address: SshAddress) -> None:
+        """Store how SSH reaches a node, which its advertised address does not tell."""
+        with suppress(OSError):  # a read-only home folder must not stop the command
+            _write(self._folder / "logins" / checked_name(node_id), str(address))
+
+    def login_of(self, node_id: str) -> SshAddress | None:
+        try:
+            return parse_address((self._folder / "logins" / checked_name(node_id)).read_text().strip())
+        except (OSError, ValueError, InvalidArgument):
+            return None
+
     def remove(self, name: str) -> None:
         """Remove a context. If it is the current one, the default context becomes current. Raises NotFound."""
         try:

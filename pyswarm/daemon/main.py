@@ -22,6 +22,7 @@ from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.metrics.server import MetricsServer
 from pyswarm.daemon.node.executor_choice import select_executor
 from pyswarm.daemon.node.local import LocalNodeApi
+from pyswarm.daemon.node.role import MANAGER_MODULES
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
@@ -38,13 +39,14 @@ _RESUME_POLL = 0.05
 _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
-    "manager.server.manager",
+    *MANAGER_MODULES,
     "pyswarm.daemon.api.endpoints",
-    "pyswarm.daemon.metrics.routes",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
+    "pyswarm.daemon.node.target_recovery",
     "pyswarm.daemon.metrics.images",
+    "pyswarm.daemon.metrics.precautions",
     "pyswarm.daemon.metrics.releases",
     "pyswarm.daemon.metrics.routes",
     "pyswarm.daemon.metrics.volumes",

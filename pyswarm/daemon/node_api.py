@@ -9,7 +9,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from core.errors import AlreadyExists, Unavailable
-from core.model import Availability, ClusterSpec, DNSConfig, ImageOrder, Network, NetworkAddress, NetworkReference
+from core.model import (
+    Availability,
+    BackupSnapshot,
+    ClusterSpec,
+    DNSConfig,
+    ImageOrder,
+    Network,
+    NetworkAddress,
+    NetworkReference,
+    Volume,
+)
 from worker.images.store import BlobStore
 from worker.network import Attachment
 from worker.network.data_path import DataPath
@@ -107,6 +117,36 @@ class RestoreRequest:
     listen_addr: str = ""
     advertise_addr: str = ""
     passphrase: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryRequest:
+    url: str
+    """That of the backup target."""
+    credentials: bytes = field(repr=False)
+    snapshot: str = ""
+    """The beginning of an id; empty for the newest."""
+    is_trial: bool = False
+    with_volumes: bool = True
+    listen_addr: str = ""
+    advertise_addr: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeBackup:
+    volume: Volume
+    newest: BackupSnapshot | None = None
+    error: str = ""
+    """Why its repository cannot be read."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryPlan:
+    snapshot: BackupSnapshot
+    view: View
+    volumes: Sequence[VolumeBackup]
+    answering: Sequence[str]
+    """The addresses at which managers of the cluster still answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +255,14 @@ class NodeApi(Protocol):
         Raise AlreadyInSwarm if the node is in a cluster. Raise InvalidArgument if the passphrase or the file is wrong.
         After an error, the node is unchanged.
         """
+        ...
+
+    async def plan_recovery(self, request: RecoveryRequest) -> RecoveryPlan:
+        """Return what `recover` would restore. Raises like `recover`, but not because the old cluster answers."""
+        ...
+
+    async def recover(self, request: RecoveryRequest) -> str:
+        """Like `restore`, from a backup target. Raise FailedPrecondition if that fails, or the old cluster answers."""
         ...
 
     def status(self) -> LocalNode: ...

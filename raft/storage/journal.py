@@ -2,6 +2,9 @@
 
 Changes are on disk only after `sync`, so do not acknowledge them earlier. After a failed write, every `sync` raises
 StorageFailed.
+
+With `keep_reserve`, the journal allocates space ahead of its end. So it can still record a user's changes, such as the
+removal of a service, after other programs have filled the disk.
 """
 
 import os
@@ -11,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from core.files import create_private_file, move_file, sync_folder, write_all
+from core.linux.filesystems import reserve
 from proto import raft_pb2 as pb
 from raft import codec
 from raft.messages import Entry
@@ -20,6 +24,8 @@ from raft.storage.header import Owner, new_header, place
 from raft.storage.seal import DataKey
 
 SEGMENT_BYTES = 16 << 20
+RESERVE = 8 << 20
+"""In bytes; at most 1 % of the disk."""
 SUFFIX = ".wal"
 UNFINISHED = "segment.new"
 _BATCH_BYTES = MAX_FRAME // 4
@@ -90,6 +96,7 @@ class Journal:
         self._is_synced = True
         self._failed: StorageFailed | None = None
         self._descriptor = _CLOSED
+        self._size = self._allocated = self._reserve = 0
         self.bytes_held = sum(len(entry.command) for entry in self.entries)
         self._begin_segment(segments[-1] if segments else None)
 
@@ -104,6 +111,11 @@ class Journal:
     def at(self, index: int) -> Entry | None:
         position = index - self.entries[0].idx if self.entries else -1
         return self.entries[position] if 0 <= position < len(self.entries) else None
+
+    def keep_reserve(self) -> None:
+        disk = os.fstatvfs(self._descriptor)
+        self._reserve = min(RESERVE, disk.f_blocks * disk.f_frsize // 100)
+        self._fill_reserve()
 
     # -- changes
 
@@ -148,8 +160,9 @@ class Journal:
             raise self._failed
         if self._is_synced:
             return
-        if self._size > SEGMENT_BYTES:
+        if self._size > SEGMENT_BYTES and self._has_room_for_segment():
             self._next_segment()
+        self._fill_reserve()
         try:
             self._write(self._pending)
             self._sync(self._descriptor)
@@ -186,6 +199,16 @@ class Journal:
     def _last_index(self) -> int:
         return self.entries[-1].idx if self.entries else 0
 
+    def _has_room_for_segment(self) -> bool:
+        disk = os.fstatvfs(self._descriptor)
+        return disk.f_bavail * disk.f_frsize >= self._reserve
+
+    def _fill_reserve(self) -> None:
+        """Allocate more once a quarter of the reserve is used. Some filesystems cannot do this."""
+        wanted = self._size + self._reserve
+        if self._reserve and wanted - self._allocated > self._reserve // 4 and reserve(self._descriptor, wanted):
+            self._allocated = wanted
+
     def _next_segment(self, contents: Iterable[pb.RaftJournalBatch] = ()) -> None:
         self.close()
         self._closed.append(self._segment)
@@ -198,12 +221,14 @@ class Journal:
         header = new_header(self.owner, self._key, sequence)
         self._segment = Segment(path, sequence, self._last_index, 0)
         self._file_id = header.file_id
-        self._size = 0
+        self._size = self._allocated = 0
         first = pb.RaftJournalBatch()
         first.records.add(start=pb.RaftSegmentStart(frames_before=0 if before is None else before.frames))
         # Repeat the term and vote, because older segments will be deleted.
         first.records.add(vote=pb.RaftVote(term=self.term, candidate=self.candidate))
         try:
+            if before is not None:
+                os.truncate(before.path, before.path.stat().st_size)  # frees its reserve
             unfinished = self._folder / UNFINISHED
             self._descriptor = create_private_file(unfinished)
             write_all(self._descriptor, frame(header.SerializeToString()))

@@ -13,6 +13,7 @@ from pyswarm.daemon.metrics import volumes
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.containers import SampleCollector
 from pyswarm.daemon.metrics.images import image_metrics
+from pyswarm.daemon.metrics.precautions import precaution_metrics
 from pyswarm.daemon.metrics.releases import release_metric
 from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector, certificate_metrics
 from pyswarm.daemon.metrics.server import NodeCollector
@@ -23,7 +24,7 @@ from worker.usage.sample import Machine, Sample
 _INTRO = """# Metrics
 
 Each daemon serves `/metrics` in Prometheus's text format, on the address in `pyswarm daemon --metrics-addr`.
-[A guide](../guides/monitoring.md#alerts) sets up the alerts. Besides the metrics below, each daemon has
+[A guide](../guides/monitoring.md#prometheus) sets up the alerts. Besides the metrics below, each daemon has
 the standard `process_` metrics of its own process."""
 
 
@@ -54,6 +55,9 @@ def blocks() -> Iterator[str]:
     yield "## Releases"
     yield "Every manager serves this metric."
     yield _table([release_metric(Store())])
+    yield "## Backups of the cluster, checks and messages"
+    yield "Every manager serves these metrics."
+    yield _table(precaution_metrics(Store()))
     yield "## Images"
     yield "Every manager serves these metrics of the images that the cluster stores."
     yield _table(image_metrics(Store()))
@@ -72,7 +76,7 @@ def blocks() -> Iterator[str]:
 
 
 def _of_node(manager: object) -> list[Metric]:
-    node: Any = SimpleNamespace(manager=manager, connected=True, early_ends={}, repairs={}, blocked_peers=0)
+    node: Any = SimpleNamespace(manager=manager, connected=True, early_ends={}, repairs={}, blocked_peers=0, disks={})
     return list(NodeCollector(node).collect())
 
 

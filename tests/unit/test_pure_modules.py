@@ -8,12 +8,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
-    "core": "executors host_addresses newer_values text timing",
+    "core": "executors host_addresses newer_values text timing versions",
     "core/docker": "engine_swarm image_cache images oci",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
     "core/settings": "acme autoscale backup_credentials canary cron cron_times defaults engine_needs label_families"
-    " paths proxy_protocol ready routes run_options service sidecars socket_mounts task_template volumes",
+    " log_limit paths proxy_protocol ready routes run_options service sidecars socket_mounts task_template volumes",
     "core/transport": "client_addresses port_table",
     "ingress": "plan",
     "ingress/dns": "table wire",
@@ -29,6 +29,7 @@ PURE_MODULES = {
     "manager/images": "cache catalog findings holders keeper manifests node_orders orders usage",
     "manager/networks": "ambiguous_names attachments change_log encryption_problems fixed_addresses ingress_state"
     " key_rotation network_entries network_log network_state overlaps port_errors proxied_ports",
+    "manager/notifications": "*",
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths releases",
     "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
@@ -78,7 +79,8 @@ PURE_MODULES = {
     "worker/executor/docker": "config describe health logs run_options sidecars",
     "worker/executor/native": "health",
     "worker/executor/native/confinement": "config facts limits mounts process seccomp security system_calls users",
-    "worker/executor/native/images": "cleaning names",
+    "worker/disks": "trend",
+    "worker/executor/native/images": "names",
     "worker/executor/native/logs": "settings",
     "worker/executor/native/network": "names plan rules",
     "worker/executor/native/volumes": "options",

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+import secrets
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from http import HTTPStatus
@@ -54,6 +55,8 @@ class Engine:
         self._has_answered = False
         self._version: str | None = None
         self._container_root: tuple[int, int] | None = None
+        self._log_config: Object | None = None
+        self._probing = asyncio.Lock()
 
     async def close(self) -> None:
         await self._client.close()
@@ -70,6 +73,17 @@ class Engine:
         if self._container_root is None:
             self._container_root = container_root(await self.info())
         return self._container_root
+
+    async def default_log_config(self) -> Object:
+        """Return the LogConfig of containers that set none. The engine shows its options only in a container."""
+        async with self._probing:
+            if self._log_config is None:
+                probe, _ = await self.create(f"pyswarm-probe-{secrets.token_hex(4)}", {"Cmd": ["none"]})
+                try:
+                    self._log_config = (await self.inspect(probe))["HostConfig"]["LogConfig"]
+                finally:
+                    await self.remove(probe)
+            return self._log_config
 
     async def api_version(self) -> tuple[int, int]:
         """Return (major, minor)."""
@@ -167,8 +181,15 @@ class Engine:
         async with self._stream("POST", "/images/load", body=archive) as response:
             await _follow(response)
 
-    async def prune_build_cache(self) -> None:
-        await self._call("POST", "/build/prune", {"all": True})
+    async def build_cache(self) -> Sequence[Object]:
+        """Return the records of BuildKit's cache. Engines before version 23 also measure all volumes for this."""
+        return (await self._call("GET", "/system/df", {"type": "build-cache"})).get("BuildCache") or ()
+
+    async def prune_build_cache(self, ids: Sequence[str] = ()) -> None:
+        """Remove the records with these ids, by default all, unless other records or a build need them."""
+        await self._call(
+            "POST", "/build/prune", {"all": True, **({"filters": _filters(id=["|".join(ids)])} if ids else {})}
+        )
 
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
         """Return `image`. The default tag is `latest`. `registry_auth` is the header X-Registry-Auth, or empty."""
@@ -239,10 +260,10 @@ class Engine:
     async def _events(self, filters: str, since: int) -> AsyncIterator[Events]:
         """Yield the engine's events, but none before the time `since` (in seconds since the epoch).
 
-        No event is missed once the context manager is entered. This call also resets the cached API version and
-        `container_root`, because the engine may have been upgraded since the last call.
+        No event is missed once the context manager is entered. This call also resets what is cached about the
+        engine, because it may have been upgraded or reconfigured since the last call.
         """
-        self._version = self._container_root = None
+        self._version = self._container_root = self._log_config = None
         async with self._stream("GET", "/events", {"since": since, "filters": filters}) as response:
             self._has_answered = True
             yield json_lines(response)

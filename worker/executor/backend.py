@@ -23,6 +23,9 @@ class BackendSettings:
     """For a backend's own containers, images and volumes. It may not exist yet, and stays when the node leaves."""
     pause_records: Path
     """For a file for each container that is paused for a backup. It may not exist yet."""
+    pull_records: Path
+    build_records: Path
+    """Both tell an engine's images and cache apart from the user's own. They may not exist yet."""
     generic_resources: tuple[GenericResource, ...] = ()
     """Resources that the user has declared for this node."""
     cgroup_parent: str = "/pyswarm"

@@ -4,7 +4,7 @@ Each call may raise TemporaryError (retry the call) or TaskError (the task has f
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -211,6 +211,10 @@ class Containers(Protocol):
 
     def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[Sequence[LogEntry], None]:
         """Yield the container's output in batches. With `options.follow`, continue until the container has ended."""
+        ...
+
+    async def log_folders(self) -> Mapping[str, Path]:
+        """Return the folder with each container's log, by the id of its task."""
         ...
 
 

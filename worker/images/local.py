@@ -13,6 +13,14 @@ class LocalImage(NamedTuple):
     """As in an image's configuration, such as `amd64`."""
 
 
+class Unused(NamedTuple):
+    """An image that pyswarm has pulled and that no container has, or the cache of one of its builds."""
+
+    used_at: float
+    """In seconds since the epoch."""
+    id: str
+
+
 class LocalImages(Protocol):
     """Each call may raise TaskError and TemporaryError. `registry_auth` is the header X-Registry-Auth, or empty.
 
@@ -43,6 +51,14 @@ class LocalImages(Protocol):
 
     async def remove(self, image: str) -> None:
         """Remove the name if it exists, and the image with its last name. Fails if a container uses this image."""
+        ...
+
+    async def unused(self) -> Collection[Unused]:
+        """Return what `delete` may delete: nothing that a user has built, loaded, pulled or tagged."""
+        ...
+
+    async def delete(self, unused_id: str) -> None:
+        """Delete an item of `unused`, unless it is in use by now."""
         ...
 
     def save(self, image: str) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 
@@ -13,6 +13,7 @@ from core.logs import logger
 from core.model import ImageOrder, ImageOrders, NodeImages
 from identity.credentials import Credentials
 from worker.bulk.port import BulkPort
+from worker.images.cleaning import Cleaner
 from worker.images.downloads import Downloads
 from worker.images.endpoint import Endpoint
 from worker.images.engine_copies import EngineCopies
@@ -64,6 +65,9 @@ class ImageService:
         self._endpoint = Endpoint(self.store, self._fetcher)
         self._copies = EngineCopies(images, self._endpoint, self._changed.set)
         self._holder = Holder(self.store, self._fetcher, self._orders, self._changed.set)
+        self._cleaner = Cleaner(images, layers.folder, folder, self._ask_for_needed)
+        self._clean_ups = 0
+        self._needed_images: asyncio.Future[Collection[str]] = loop.create_future()
 
     def offer(self, orders: ImageOrders, send: Callable[[NodeImages], None]) -> None:
         is_first = not self._orders.are_known
@@ -72,6 +76,8 @@ class ImageService:
             self._engine_changed.set()
         for digest in {blob.digest for order in new for blob in order.blobs}:
             self.store.expire(digest)
+        if orders.needed is not None and not self._needed_images.done():
+            self._needed_images.set_result(orders.needed.names)
         self._send = send
         self._changed.set()
 
@@ -80,6 +86,7 @@ class ImageService:
         return sorted(engine_name(order.reference) for order in self._orders.all if order.is_last_copy)
 
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        self._cleaner.check_now()
         try:
             if is_cluster_image(image):
                 return await self._pull(await self._order(image), platform)
@@ -118,6 +125,7 @@ class ImageService:
             group.create_task(keep_running("the server of blobs", self._serve))
             group.create_task(keep_running("the check of blobs", self._holder.scrub))
             group.create_task(keep_running("the clean-up of the engine's images", self._clean_engine))
+            group.create_task(keep_running("the freeing of disk space", self._cleaner.run))
             group.create_task(keep_running("the storage of images", self._reconcile))
 
     async def close(self) -> None:
@@ -147,6 +155,12 @@ class ImageService:
             raise TemporaryError(f"waiting for a manager, which knows the holders of image {image}")
         raise NotFound("the cluster does not store it; deploy the stack again, or run `pyswarm image push`")
 
+    async def _ask_for_needed(self) -> Collection[str]:
+        self._needed_images = asyncio.get_running_loop().create_future()
+        self._clean_ups += 1
+        self._changed.set()
+        return await self._needed_images
+
     async def _serve(self) -> None:
         await self._orders.until(lambda: next((order for order in self._orders.all if order.held_since), None))
         await self._peers.serve()
@@ -156,7 +170,9 @@ class ImageService:
             while True:
                 await _wait(self._changed)
                 stored = await asyncio.to_thread(self.store.sizes)
-                self._send(NodeImages(self._holder.reconcile(stored, group), tuple(sorted(self._copies.names))))
+                clean_up = 0 if self._needed_images.done() else self._clean_ups
+                statuses = self._holder.reconcile(stored, group)
+                self._send(NodeImages(statuses, tuple(sorted(self._copies.names)), clean_up))
                 unused = stored.keys() - self._needed()
                 if self._is_connected() and self.store.discard(unused, before=time.time() - UPLOAD_SECONDS):
                     await asyncio.to_thread(self.store.empty_trash)

@@ -200,10 +200,11 @@ class BlobStore:
                 yield Path(folder)
 
     def adopt(self, digest: str, file: Path) -> None:
-        """Move a file of the scratch folder into the store. The caller has computed the digest from its data."""
+        """Move a file of the same filesystem into the store. The caller knows that it has this digest."""
         with file.open("rb") as opened:
             os.fchmod(opened.fileno(), 0o600)
             os.fsync(opened.fileno())
+        make_private_folder(self._folder)
         move_file(file, self.path(digest))
 
     def _delete(self, prefix: str) -> None:

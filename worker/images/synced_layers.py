@@ -46,6 +46,7 @@ class SyncedLayers:
     def __init__(self, file: Path, store: LayerStore) -> None:
         self._file = file
         self._store = store
+        self.folder = store.folder
         self._boot = boot_id()
         self._synced: set[str] = set()
         self._syncing: set[str] = set()

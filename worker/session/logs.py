@@ -6,12 +6,14 @@ from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
 from operator import attrgetter
+from time import monotonic
 
 import grpc
 
+from core.codec import decode
 from core.logs import logger
 from core.model import LogLine, LogOptions
-from core.model.logs import in_batches
+from core.model.logs import in_batches, matching
 from proto import dispatcher_pb2 as pb
 from worker.executor import Controller
 from worker.link import Dispatcher
@@ -23,6 +25,8 @@ FEW_BYTES = 32 << 10
 PAUSE = 0.01
 """Seconds to wait after a read of less than FEW_BYTES. A message takes as much CPU time as 100 lines, so the next one
 should have more."""
+_KEEP_ALIVE = 1.0
+"""Seconds after which a search without matches sends an empty message, so that the leader keeps waiting."""
 _TIME = attrgetter("timestamp")
 
 log = logger("worker.logs")
@@ -48,10 +52,7 @@ class LogPublisher:
                 self._open[message.id][1].cancel()
             return
         if message.id not in self._open:
-            requested = message.options
-            options = LogOptions(
-                requested.stdout, requested.stderr, requested.follow, requested.since, requested.tail, requested.details
-            )
+            options = decode(LogOptions, message.options)
             subscription = _Subscription(self._session_id, message.id, options, self._find)
             job = asyncio.create_task(subscription.run(self._dispatcher))
             job.add_done_callback(lambda _: self._open.pop(message.id))
@@ -111,9 +112,13 @@ class _Subscription:
         async with asyncio.TaskGroup() as group:
             for task_id, batches in logs.items():
                 group.create_task(self._read(task_id, batches))
+            sent_at = monotonic()
             async for lines in _merged(logs.values()):
-                for batch in in_batches(lines):
-                    await self._queue.put(self._request(batch))
+                found = matching(lines, self._options.grep)
+                if found or monotonic() > sent_at + _KEEP_ALIVE:
+                    for batch in in_batches(found) if found else ((),):
+                        await self._queue.put(self._request(batch))
+                    sent_at = monotonic()
         await self._queue.put(None)
 
     async def _read(self, task_id: str, found: _Batches) -> None:

@@ -1,14 +1,11 @@
 """The jobs BACKUP and RESTORE."""
 
 import asyncio
-import re
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from core.linux.filesystems import is_on_network
-from core.logs import logger
 from core.model.volumes import INCOMING, LATEST, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
 from core.settings import volumes
 from core.settings.volumes import BackupMode, Settings
@@ -17,8 +14,7 @@ from worker.volumes import local_copy, trees
 from worker.volumes.engine import Pauses, RunningContainer
 from worker.volumes.interfaces import Report, Storage, VolumeError
 from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
-from worker.volumes.restic import Repository, ResticError
-from worker.volumes.restic_output import Fault
+from worker.volumes.restic import Repository
 
 LISTED_SNAPSHOTS = 200
 _LONGEST_COMMAND_HOURS = 6
@@ -26,11 +22,10 @@ _PROGRESS_SECONDS = 2.0
 _TOP_FOLDERS = (["data"], ["_data"])
 """The top level of a snapshot: the folder of the mirror, or in the mode `live` that of the engine."""
 _LINK_ATTEMPTS = 3
-_LOOPBACK = re.compile(r"[:/@](localhost|127(\.[0-9]+){3}|\[::1\])[:/]")
+_RESTORES_AT_ONCE = 3
+"""After a recovery, one node may restore all volumes, and each restic needs much memory."""
 _JOB_FILE = "restore-job"
 """The file in the copy INCOMING with the id of the job that has filled it."""
-
-log = logger("worker.volumes")
 
 
 class Backups:
@@ -41,6 +36,7 @@ class Backups:
         self._pauses = pauses
         self._mirrors = mirrors
         self._cache = cache
+        self._restores = asyncio.Semaphore(_RESTORES_AT_ONCE)
 
     async def back_up(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Store a snapshot, and delete old ones. If only the deletion fails, the result has `data_at` and `error`."""
@@ -58,7 +54,8 @@ class Backups:
                 lambda copied: report(VolumeJobStatus(copied=min(copied, size), total=size)),
                 is_live=settings.backup_mode is BackupMode.LIVE,
             )
-        error = await _apply_retention(repository, job.tag, settings.backup.keep if settings.backup else {})
+        keep = settings.backup.keep if settings.backup and not job.keeps_all else {}
+        error = await repository.apply_retention(job.tag, keep)
         snapshots = await repository.snapshots()
         if all(found.id != snapshot for found in snapshots):
             raise VolumeError(
@@ -69,10 +66,8 @@ class Backups:
 
     async def check(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Check that this node can read the newest backup, and find out whether it is on another machine."""
-        await self._find(job, LATEST)
-        if job.repository.startswith("/"):
-            return VolumeJobStatus(is_remote=await asyncio.to_thread(is_on_network, Path(job.repository)))
-        return VolumeJobStatus(is_remote=not _LOOPBACK.search(job.repository))
+        repository, _ = await self._find(job, LATEST)
+        return VolumeJobStatus(is_remote=await repository.is_remote())
 
     async def _find(self, job: VolumeJob, wanted: str) -> tuple[Repository, BackupSnapshot]:
         repository = Repository(job.repository, job.credentials, self._cache)
@@ -91,7 +86,8 @@ class Backups:
         # The job is repeated after a restart of the daemon, when the leader may already rely on its result.
         folder = await self._storage.complete_folder(job.name, INCOMING)
         if folder is None or not (folder / _JOB_FILE).exists() or (folder / _JOB_FILE).read_text() != job.id:
-            folder = await self._fill(job, report)
+            async with self._restores:
+                folder = await self._fill(job, report)
         size = await local_copy.size_of(folder / "data")
         return VolumeJobStatus(copied=size, total=size, data_at=await self._storage.copy_time(job.name, INCOMING))
 
@@ -144,7 +140,7 @@ class Backups:
         repository, snapshot = await self._find(job, job.snapshot)
         restored = folder / "restored"
         async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, report):
-            await repository.restore(snapshot.id, restored)
+            await repository.restore(snapshot.id, restored, *["--no-lock"] * job.without_lock)
         top = [path.name for path in restored.glob("*")]
         if top not in _TOP_FOLDERS or (restored / top[0]).is_symlink() or not (restored / top[0]).is_dir():
             raise VolumeError(f"the snapshot {snapshot.id} is not a backup of a volume: choose another snapshot")
@@ -179,18 +175,6 @@ class Backups:
                 problem = str(error)
             await trees.delete(links)
         raise VolumeError(f"cannot read the standby copy: {problem}")
-
-
-async def _apply_retention(repository: Repository, tag: str, keep: Mapping[str, int]) -> str:
-    """Delete old snapshots. Return an error message, or an empty string."""
-    try:
-        if keep:
-            await repository.forget(tag, keep)
-    except ResticError as error:
-        if error.fault is not Fault.LOCKED:
-            return f"the backup is stored, but {error}"
-        log.info("the backup repository is in use; the next backup deletes the old snapshots")
-    return ""
 
 
 def _has_command(container: RunningContainer, name: str) -> bool:

@@ -1,4 +1,4 @@
-"""Runs restic on a volume's repository."""
+"""Runs restic on the repository of a volume or of the cluster."""
 
 import asyncio
 import json
@@ -7,12 +7,14 @@ import re
 import shutil
 import signal
 from collections import deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
 from core.errors import InvalidArgument
+from core.linux.filesystems import is_on_network
+from core.logs import logger
 from core.model.volumes import LATEST, BackupSnapshot
 from core.settings import backup_credentials
 from worker.programs import DIES_WITH_DAEMON, Program, started
@@ -34,7 +36,10 @@ _FINAL_FAULTS = (Fault.MISSING, Fault.DENIED)
 """restic 0.18 retries even these when it opens a repository."""
 _INHERITED = ("PATH", "HOME", "TMPDIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _LOCATION = re.compile(r"(local:)?/|(?!local:)[a-z0-9]+:")
+_LOOPBACK = re.compile(r"[:/@](localhost|127(\.[0-9]+){3}|\[::1\])[:/]")
 _KEPT_ERRORS = 10_000
+
+log = logger("worker.volumes")
 
 
 class ResticError(VolumeError):
@@ -87,16 +92,31 @@ class Repository:
             raise self._error("cannot open the backup repository", probe)
         await self._run("cannot create the backup repository", _Run(("init",)))
 
-    async def back_up(
-        self, folder: Path, tag: str, at: int, size: int, on_progress: Callable[[int], None], *, is_live: bool
-    ) -> str:
-        """Store a snapshot with the time `at` (ns), and return its id. Its only top-level entry is `folder`.
+    async def is_remote(self) -> bool:
+        """Return whether the repository is on another machine."""
+        if self._url.startswith("/"):
+            return await asyncio.to_thread(is_on_network, Path(self._url))
+        return not _LOOPBACK.search(self._url)
 
-        `on_progress` gets the number of bytes read. With `is_live`, files may be deleted meanwhile.
+    async def back_up(
+        self,
+        folder: Path,
+        tag: str,
+        at: int,
+        size: int,
+        on_progress: Callable[[int], None] = lambda copied: None,
+        *,
+        is_live: bool = False,
+        more: Sequence[str] = (),
+    ) -> str:
+        """Store a snapshot with the time `at` (ns), and return its id. `folder` becomes a top-level entry.
+
+        `on_progress` gets the number of bytes read. With `is_live`, files may be deleted meanwhile. `more` are further
+        flags and absolute paths.
         """
         time = f"{output.EPOCH + timedelta(microseconds=at // 1000):%Y-%m-%d %H:%M:%S.%f}"
         tags = (f"--tag={tag}", f"--tag={output.SIZE_TAG}{size}")
-        arguments = ("backup", "--cleanup-cache", f"--time={time}", *tags, "--", folder.name)
+        arguments = ("backup", "--cleanup-cache", f"--time={time}", *tags, *more, "--", folder.name)
         run = _Run(arguments, folder.parent, on_progress)
         await self._run("the backup has failed", run, codes=(0, _INCOMPLETE))
         snapshot = output.saved_snapshot(run.last_line)
@@ -108,12 +128,23 @@ class Repository:
             raise self._error("the backup was discarded, because some files could not be read", run)
         return snapshot
 
-    async def forget(self, tag: str, keep: Mapping[str, int]) -> None:
-        """Delete the snapshots with the tag that `keep` does not retain, and their data."""
+    async def apply_retention(self, tag: str, keep: Mapping[str, int]) -> str:
+        """Delete the snapshots with the tag that `keep` does not retain, unless it is empty. Return any error."""
         policy = [f"--keep-{period}={count}" for period, count in keep.items()]
         # By default, restic applies the policy separately to each host name and path.
         arguments = ("forget", "--quiet", "--prune", "--group-by=", f"--tag={tag}", *policy)
-        await self._run("old snapshots cannot be deleted", _Run(arguments))
+        try:
+            if keep:
+                await self._run("old snapshots cannot be deleted", _Run(arguments))
+        except ResticError as error:
+            if error.fault is not Fault.LOCKED:
+                return f"the backup is stored, but {error}"
+            log.info("the backup repository is in use; the next backup deletes the old snapshots")
+        return ""
+
+    async def check(self, part: str) -> None:
+        """Check the structure, and read a part of the data, such as `1/8`. A lock would make backups fail meanwhile."""
+        await self._run("it has errors", _Run(("check", "--quiet", "--no-lock", f"--read-data-subset={part}")))
 
     async def snapshots(self) -> list[BackupSnapshot]:
         """Return all snapshots, oldest first."""
@@ -134,11 +165,12 @@ class Repository:
             raise VolumeError(f"the backup repository has {problem} {wanted}: see `pyswarm volume backups`")
         return found[0]
 
-    async def restore(self, snapshot: str, folder: Path) -> None:
+    async def restore(self, snapshot: str, folder: Path, *flags: str) -> None:
         """Write the snapshot's files into `folder`."""
         sparse = _Run(("restore", "--sparse", "--help"))
         await self._execute(sparse)
-        arguments = ("restore", "--quiet", *(["--sparse"] if sparse.code == 0 else []), f"--target={folder}", snapshot)
+        flags += ("--sparse",) if sparse.code == 0 else ()
+        arguments = ("restore", "--quiet", *flags, f"--target={folder}", snapshot)
         try:
             await self._run("the restore has failed", _Run(arguments))
         except ResticError as error:

@@ -1,5 +1,6 @@
 """Syncs, measures and deletes folders of any size and depth. Child processes do the work, so it can be cancelled."""
 
+from collections.abc import Collection
 from pathlib import Path
 
 from worker import programs
@@ -23,6 +24,13 @@ async def delete(folder: Path) -> None:
 
 async def disk_usage(folder: Path) -> int | None:
     """Return the bytes that the folder takes on disk, or None if it cannot be read."""
-    output, _ = await programs.run(*_LOWEST_PRIORITY, "du", "-skx", f"{folder}/")  # du also fails if a file vanishes
-    kibibytes = output.partition("\t")[0]
-    return int(kibibytes) << 10 if kibibytes.isdigit() else None
+    return (await disk_usages([folder])).get(folder)
+
+
+async def disk_usages(folders: Collection[Path]) -> dict[Path, int]:
+    """Return the bytes that each folder takes on disk, without the folders that cannot be read."""
+    paths = {f"{folder}/": folder for folder in folders}
+    # du also fails if a file vanishes.
+    output, _ = await programs.run(*_LOWEST_PRIORITY, "du", "-skx0", *paths) if paths else ("", "")
+    entries = (entry.partition("\t") for entry in output.split("\0"))
+    return {paths[path]: int(kibibytes) << 10 for kibibytes, _, path in entries if path in paths}

@@ -4,8 +4,9 @@ from core.clock import MILLISECOND, SECOND
 from core.docker.image_cache import OFF, ON
 from core.errors import InvalidArgument
 from core.model import ClusterSpec, NodeSpec
+from core.settings import log_limit
 from core.settings.releases import KEPT_RECORDS, SAFE, SWARM
-from core.settings.volumes import Policy
+from core.settings.volumes import SHORTEST_INTERVAL, Policy, parse_backup
 from manager.control.validation.checks import check_count, check_duration, check_size
 
 MIN_HEARTBEAT = 100 * MILLISECOND
@@ -38,6 +39,14 @@ def validate_cluster_spec(spec: ClusterSpec) -> None:
         raise InvalidArgument(f"invalid release policy {spec.release_policy!r}: use {SAFE} or {SWARM}")
     if not 0 <= (spec.release_history or 0) <= KEPT_RECORDS:
         raise InvalidArgument(f"invalid release history {spec.release_history}: use a number from 0 to {KEPT_RECORDS}")
+    if spec.log_limit and spec.log_limit < log_limit.SMALLEST:
+        raise InvalidArgument("the limit of logs must be at least 64k: write it like 50m, or 0 for no limit")
+    if spec.backup_check:
+        check_duration("the interval of the checks of backups", spec.backup_check, SHORTEST_INTERVAL)
+    try:
+        parse_backup(spec.backup or OFF)
+    except InvalidArgument as error:
+        raise InvalidArgument(f"invalid plan of backups {spec.backup!r}: {error.message}") from None
     check_size(spec)
 
 

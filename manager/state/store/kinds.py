@@ -20,6 +20,7 @@ from core.model import (
     MountType,
     Network,
     Node,
+    Notifier,
     Release,
     Router,
     Secret,
@@ -145,6 +146,11 @@ def without_private_keys(certificate: Certificate) -> Certificate:
     return changed(certificate, key=b"", order=order and replace(order, key=b""))
 
 
+def without_url(notifier: Notifier) -> Notifier:
+    """Return the notifier with only the scheme of its URL."""
+    return changed(notifier, spec=replace(notifier.spec, url=notifier.spec.url.partition(":")[0].lower()))
+
+
 _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(Cluster, "cluster"),
     StoredKind(
@@ -230,6 +236,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
         labels=lambda release: {STACK: release.stack},
         watched=lambda release: changed(release, specs=b""),
     ),
+    StoredKind(Notifier, "notifier", name=lambda notifier: notifier.spec.name, watched=without_url),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}

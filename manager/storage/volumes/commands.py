@@ -244,10 +244,10 @@ def _cancel(tx: Transaction, request: _Request) -> None:
     volume = _stored(tx, request.command.name)
     if volume.transfer is None or volume.transfer.step is TransferStep.DONE:
         raise FailedPrecondition(f"volume {volume.spec.name} is not being moved or restored")
+    # Without its transfer, a volume has no warning about a failure.
+    tx.update(replace(volume, awaits_restore=False, transfer=volume.transfer if volume.transfer.is_active else None))
     if volume.transfer.is_active:
         transfers.fail(tx, volume.transfer, transfers.CANCELLED, request.now)
-    else:
-        tx.update(replace(volume, transfer=None))  # ends the warning about the failure
 
 
 def _backup(tx: Transaction, request: _Request) -> None:
@@ -297,7 +297,7 @@ def _restore(tx: Transaction, request: _Request) -> None:
         node_is_off=command.node_is_off,
     )
     # `has_data` keeps tasks from starting with an empty volume if the restore fails.
-    tx.update(replace(volume, transfer=transfer, has_data=volume.has_data or not volume.node_id))
+    tx.update(replace(volume, transfer=transfer, has_data=volume.has_data or not volume.node_id, awaits_restore=False))
 
 
 def _standby_node(view: View, name: str, wanted: Node | None, is_trial: bool) -> Node:
@@ -349,16 +349,21 @@ def check_target(view: View, spec: BackupTargetSpec) -> None:
     """Raise InvalidArgument for an invalid backup target, and NotFound if its secret does not exist."""
     if not is_name(spec.name) or spec.name.lower() in ("off", "false"):
         raise InvalidArgument(f"{spec.name!r} is not a valid name for a backup target: write it like offsite")
-    if _PASSWORD_IN_URL.search(spec.url):
-        raise InvalidArgument("the URL contains a password, which users could read: put it into the target's secret")
-    if not _URL.fullmatch(spec.url):
-        raise InvalidArgument(
-            f"invalid URL {spec.url!r}: write it like s3:https://host/bucket, sftp:user@host:/folder or /mnt/backups"
-        )
+    check_url(spec.url)
     secret = view.secret_by_name(spec.secret)
     if secret is None:
         raise NotFound(f"secret {spec.secret} not found: create it with a line like RESTIC_PASSWORD=...")
     backup_credentials.parse(secret.spec.data)
+
+
+def check_url(url: str) -> None:
+    """Raise InvalidArgument unless a backup target can have this URL."""
+    if _PASSWORD_IN_URL.search(url):
+        raise InvalidArgument("the URL contains a password, which users could read: put it into the target's secret")
+    if not _URL.fullmatch(url):
+        raise InvalidArgument(
+            f"invalid URL {url!r}: write it like s3:https://host/bucket, sftp:user@host:/folder or /mnt/backups"
+        )
 
 
 def check_target_unused(view: View, target: BackupTarget) -> None:

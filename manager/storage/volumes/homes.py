@@ -113,6 +113,7 @@ def next_generation(volume: Volume, home: Node | None, *, has_data: bool, origin
         is_installed=False,
         origin=origin,
         moved_from="",
+        awaits_restore=False,
         backup=replace(volume.backup, run_id=""),
         standby=replace(volume.standby, run_id=""),
     )

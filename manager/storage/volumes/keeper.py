@@ -35,7 +35,7 @@ from manager.queries.tasks import is_live, neighbours, spec_changed, successor, 
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist
-from manager.storage.volumes import backup_checks, homes, runs, transfers
+from manager.storage.volumes import backup_checks, homes, recovery, runs, transfers
 from manager.storage.volumes.orders import volumes_of_node
 from manager.storage.volumes.placement import claim_on, store_found, with_owner
 
@@ -190,13 +190,15 @@ class VolumeKeeper:
             self._timers.set(volume.id, min(times))
 
     def _check_transfer(self, tx: Transaction, volume: Volume, now: int) -> int | None:
-        """Continue the volume's transfer, or start the move for a drain. Return when (ns) to check again."""
+        """Continue the volume's transfer, or start one for a drain or a recovery. Return when (ns) to check again."""
         if volume.transfer is not None and volume.transfer.is_active:
             if transfers.stops_tasks(volume):
                 self._replace_all(tx, volume, now)
             transfers.advance(tx, volume.transfer, now)
             return None
         self._tasks.extend(task.id for task in claimants(tx, volume) if is_live(task) and must_be_replaced(tx, task))
+        if volume.awaits_restore and not volume.removed:
+            return recovery.restore(tx, volume, self._ids(), now)
         if leaves_with_drain(tx, volume):
             return transfers.follow_drain(tx, volume, self._ids(), now)
         return None

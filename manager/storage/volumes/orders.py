@@ -120,6 +120,7 @@ def _restore_job(view: View, volume: Volume, transfer: VolumeTransfer) -> Volume
         snapshot=transfer.snapshot,
         of_volume=transfer.of_volume,
         data_at=source.snapshots[-1].at if source is not None else 0,
+        without_lock=volume.awaits_restore,
     )
     return _with_repository(view, job, transfer.target, transfer.of_volume)
 
@@ -134,4 +135,5 @@ def _with_repository(view: View, job: VolumeJob, target_name: str, name: str) ->
     secret = view.secret_by_name(target.spec.secret) if target is not None else None
     if target is None or secret is None:
         return job
-    return replace(job, repository=f"{target.spec.url.rstrip('/')}/{name}", credentials=secret.spec.data)
+    keeps_all = job.kind is VolumeJobKind.BACKUP and bool(target.check.run_id)
+    return replace(job, repository=target.repository(name), credentials=secret.spec.data, keeps_all=keeps_all)

@@ -146,6 +146,8 @@ def _why_locked(view: View, volume: Volume) -> str:
         has_no_home = not volume.node_id or (not transfer.is_move and advice.obstacle_of(view, volume))
         if transfer.step is not TransferStep.COPYING or has_no_home:
             return advice.on_transfer(view, name, transfer)
+    if volume.awaits_restore:
+        return f"volume {name} is not restored yet: see `pyswarm explain`"
     if volume.has_data and not volume.node_id:
         return (
             f"the restore of volume {name} has failed. Restore it again, or start with an empty volume with "

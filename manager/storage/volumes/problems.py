@@ -37,7 +37,7 @@ from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.state.store.level import level_of
-from manager.storage.volumes import advice, homes, transfers
+from manager.storage.volumes import advice, homes, recovery, transfers
 from manager.storage.volumes.placement import WAITS
 from manager.storage.volumes.runs import Plan, is_overdue, why_no_target
 from manager.storage.volumes.transfers import CANCELLED, FAILURE_SHOWN
@@ -66,6 +66,8 @@ def of_volume(view: View, volume: Volume, now: int) -> list[str]:
         is_needed = bool(users_of(view, volume.spec.name))
         if obstacle in (advice.REMOVED, advice.LOST) or (is_needed and obstacle in (advice.DOWN, advice.DRAINED)):
             found.append(advice.on_obstacle(view, volume, obstacle))
+    if reason := recovery.why_waiting(view, volume):
+        found.append(reason)
     return [*found, *_of_data(view, volume, now)]
 
 
@@ -79,20 +81,22 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
     if transfer is not None and transfer.step is TransferStep.FAILED:
         if leaves_with_drain(view, volume):
             yield f"volume {name} cannot leave the drained node {volume.hostname}, and tries again: {transfer.error}"
+        elif volume.awaits_restore:
+            yield f"the restore of volume {name} has failed, and is tried again: {transfer.error}"
         elif transfer.error != CANCELLED and not transfer.attempt and now < transfer.step_at + FAILURE_SHOWN:
             yield (
                 f"the {'move' if transfer.is_move else 'restore'} of volume {name} has failed: {transfer.error}. "
                 f"To end this warning, run `pyswarm volume move {name} --cancel`"
             )
     if settings.backup is not None:
-        yield from _of_runs(f"the backup of volume {name}", volume.backup, settings.backup, now)
+        yield from of_runs(f"the backup of volume {name}", volume.backup, settings.backup, now)
         if volume.backup_check.failures:
             yield (
                 f"the backup of volume {name} does not count: it {advice.where_backup_lies(view, volume)}. Use a "
                 "target that other nodes can read, such as S3, SFTP or a network filesystem that they mount"
             )
     if settings.standby is not None:
-        yield from _of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
+        yield from of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
     if volume.removal_error:
         yield f"data of volume {name} could not be deleted: {volume.removal_error}"
 
@@ -123,7 +127,7 @@ def _on_left(view: View, volume: Volume) -> str:
     return f"{start}. The data is on {left.hostname}, which {why}. {ways}. {keep}"
 
 
-def _of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[str]:
+def of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[str]:
     newest = f"the last good one is of {advice.time_of(runs.data_at)}" if runs.data_at else "its present data has none"
     if runs.error:
         yield f"{subject} has failed ({newest}): {runs.error}"

@@ -78,9 +78,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         return replace(volume, backup=_disabled(runs)), None
     if runs.place != plan.target:
         volume, runs = replace(volume, snapshots=()), VolumeRuns(place=plan.target)
-    runs = _enabled(runs, now)
-    if runs.schedule != (schedule := plan.cron and f"{plan.cron} {plan.timezone}"):
-        runs = replace(runs, schedule=schedule, enabled_at=now)  # past times of a new schedule are not due
+    runs = with_schedule(runs, plan, now)
     if runs.run_id:
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
@@ -92,9 +90,15 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     if due is not None and due <= now:
         runs = started(runs, ids(), now)
         if error := why_no_backup(view, volume, plan.target):
-            runs = _finished(runs, VolumeJobStatus(error=error), now)
+            runs = finished(runs, VolumeJobStatus(error=error), now)
         due = _due_time(view, volume, runs, plan, now)
     return replace(volume, backup=runs), due
+
+
+def with_schedule(runs: VolumeRuns, plan: BackupPlan, now: int) -> VolumeRuns:
+    """Return `runs` switched on, with the plan's schedule. Past times of a new schedule are not due."""
+    runs, schedule = _enabled(runs, now), plan.cron and f"{plan.cron} {plan.timezone}"
+    return runs if runs.schedule == schedule else replace(runs, schedule=schedule, enabled_at=now)
 
 
 def backup_status(view: View, volume: Volume) -> VolumeJobStatus:
@@ -148,7 +152,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
             data_at = runs.data_at if node.id == runs.place else 0
             runs = replace(runs, place=node.id, hostname=hostname_of(node), data_at=data_at)
         except PyswarmError as refusal:
-            runs = _finished(runs, VolumeJobStatus(error=refusal.message), now)
+            runs = finished(runs, VolumeJobStatus(error=refusal.message), now)
         due = _due_time(view, volume, runs, plan, now)
     return replace(volume, standby=runs), due
 
@@ -188,13 +192,13 @@ def _disabled(runs: VolumeRuns) -> VolumeRuns:
 def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
     home = view.node(volume.node_id)
     if status.is_done:
-        return _finished(runs, status, now)
+        return finished(runs, status, now)
     if home is None or home.status.state is NodeState.DOWN:
-        return _finished(runs, VolumeJobStatus(error=f"{volume.hostname} {advice.obstacle_of(view, volume)}"), now)
+        return finished(runs, VolumeJobStatus(error=f"{volume.hostname} {advice.obstacle_of(view, volume)}"), now)
     return replace(runs, run_id="") if is_busy(volume) else runs
 
 
-def _finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
+def finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
     failures = runs.failures + 1 if status.error else 0
     data_at = max(runs.data_at, status.data_at)
     return replace(runs, run_id="", finished_at=now, error=status.error, failures=failures, data_at=data_at)
@@ -211,12 +215,20 @@ def _due_time(view: View, volume: Volume, runs: VolumeRuns, plan: Plan, now: int
     """Return when (ns) the next run starts; None if it waits for an event."""
     if runs.run_id or not can_run(view, volume):
         return None
+    # A database that is still being set up has nothing to save, and cannot write a dump.
+    if not runs.started_at and any(
+        is_live(task) and task.status.state < TaskState.RUNNING for task in claimants(view, volume)
+    ):
+        return None
+    return due_time(runs, plan, now)
+
+
+def due_time(runs: VolumeRuns, plan: Plan, now: int) -> int:
+    """Return when (ns) the run after the present one is due."""
     schedule = _schedule_of(plan)
     scheduled = next_time(runs, schedule, now) if schedule is not None else None
     if not runs.started_at:
-        # A database that is still being set up has nothing to save, and cannot write a dump.
-        starts = any(is_live(task) and task.status.state < TaskState.RUNNING for task in claimants(view, volume))
-        return None if starts else scheduled or 0
+        return scheduled or 0
     if runs.finished_at < runs.started_at:  # a move or restore has interrupted the last run
         return 0
     if runs.failures:

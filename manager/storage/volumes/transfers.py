@@ -33,7 +33,7 @@ FAILURE_SHOWN = 3600 * SECOND
 """How long (ns) a failed move or restore counts as a problem."""
 FIRST_RETRY = 10 * SECOND
 LONGEST_RETRY = 600 * SECOND
-"""After a failure, a drain tries its move again. The pause doubles from FIRST_RETRY up to this time (ns)."""
+"""After a failure, a drain or a recovery tries again. The pause doubles from FIRST_RETRY up to this time (ns)."""
 
 
 def job_id(run_id: str, volume: Volume, kind: VolumeJobKind) -> str:
@@ -197,19 +197,19 @@ def follow_drain(tx: Transaction, volume: Volume, move_id: str, now: int) -> int
     last = volume.transfer
     has_failed = last is not None and last.step is TransferStep.FAILED and last.attempt > 0
     attempt = last.attempt + 1 if last is not None and has_failed else 1
-    if last is not None and has_failed and now < (retry := _retry_time(last)):
+    if last is not None and has_failed and now < (retry := retry_time(last)):
         return retry
     try:
         start_move(tx, volume, None, move_id, now, attempt)
     except FailedPrecondition as error:
         failed = VolumeTransfer(move_id, "", TransferStep.FAILED, now, now, error.message, attempt=attempt)
         tx.update(replace(volume, transfer=failed))
-        return _retry_time(failed)
+        return retry_time(failed)
     return None
 
 
-def _retry_time(failed: VolumeTransfer) -> int:
-    return failed.step_at + min(FIRST_RETRY << min(failed.attempt - 1, 10), LONGEST_RETRY)
+def retry_time(failed: VolumeTransfer) -> int:
+    return failed.step_at + min(FIRST_RETRY << min(max(failed.attempt - 1, 0), 10), LONGEST_RETRY)
 
 
 # Continuing
@@ -277,7 +277,8 @@ def _failure(view: View, volume: Volume, transfer: VolumeTransfer) -> str:
     is_down = home is not None and home.status.state is NodeState.DOWN
     if (home is None and transfer.is_move) or (is_down and not transfer.node_is_off):
         return f"{volume.hostname} {advice.obstacle_of(view, volume)}"
-    if transfer.attempt and transfer.step is TransferStep.COPYING and not leaves_with_drain(view, volume):
+    is_for_drain = transfer.attempt and transfer.is_move
+    if is_for_drain and transfer.step is TransferStep.COPYING and not leaves_with_drain(view, volume):
         return CANCELLED
     received = status_of(view, transfer.to_node, transfer.id, volume, VolumeJobKind.RECEIVE)
     error, source = received.error or progress_of(view, volume).error, backed_up_volume(view, transfer)

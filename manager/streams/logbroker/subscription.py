@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from core.clock import Clock
+from core.codec import encode
 from core.errors import InvalidArgument, PyswarmError
 from core.model import LogLine, LogOptions, Task, TaskState
 from core.model.logs import in_batches
@@ -218,15 +219,7 @@ class Subscription:
     def _send(self, part: NodePart, session: Session, task_ids: Sequence[str], options: LogOptions) -> None:
         part.over = False
         part.deadline = self._now() + self._timeouts.response
-        message = pb.LogOptions(
-            stdout=options.stdout,
-            stderr=options.stderr,
-            follow=options.follow,
-            since=options.since,
-            tail=options.tail,
-            details=options.details,
-        )
-        session.subscribe(pb.LogSubscription(id=self.id, task_ids=task_ids, options=message))
+        session.subscribe(pb.LogSubscription(id=self.id, task_ids=task_ids, options=encode(options)))
 
     def _is_complete(self) -> bool:
         if self._options.follow:

@@ -13,10 +13,12 @@ from core.docker.image_cache import is_replaceable
 from core.docker.images import SINCE, engine_name
 from core.errors import WRONG_PASSPHRASE
 from core.files import sync_folder
+from core.settings.volumes import parse_backup
 from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
 from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join
 from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.volume.waiting import run_on_target
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import ApiError
 from pyswarm.client.inputs.files import read_line, read_text
@@ -36,13 +38,24 @@ passphrase_option = click.option(
 )
 
 
-@command("backup", "Write the cluster's state and keys to FILE, encrypted with a passphrase.")
-@click.argument("file", type=click.Path(path_type=Path))
+@command(
+    "backup",
+    "Write the cluster's state and keys to FILE, encrypted with a passphrase. Without FILE, back the cluster up now to "
+    "the target of `pyswarm update --backup`.",
+)
+@click.argument("file", type=click.Path(path_type=Path), required=False)
 @passphrase_option
 @click.option("-f", "--force", is_flag=True, help="Replace FILE if it exists.")
 @click.option("--with-images", is_flag=True, help="Include the images and files of projects that the cluster stores.")
 @click.pass_obj
-def backup(client: Client, file: Path, passphrase_file: str, force: bool, with_images: bool) -> None:
+def backup(client: Client, file: Path | None, passphrase_file: str, force: bool, with_images: bool) -> None:
+    if file is None:
+        plan = parse_backup(client.get("/swarm")["Spec"].get("Backup") or "off")
+        if plan is None or passphrase_file or force:
+            raise click.UsageError("give FILE, or first schedule backups with `pyswarm update --backup TARGET`")
+        run_on_target(client, plan.target, "backup")
+        click.echo(f"The cluster is backed up to {plan.target}. Volumes have their own backups.")
+        return
     _check_free(file, force)
     headers = _headers(_passphrase(passphrase_file, twice=True))
     left_out = [] if with_images else _own_images(client)

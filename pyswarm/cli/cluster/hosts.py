@@ -4,7 +4,7 @@ import re
 import sys
 from collections.abc import Collection
 from contextlib import ExitStack
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import click
@@ -37,28 +37,35 @@ _report = partial(print_text, err=True)
 
 def init_through_ssh(ctx: click.Context, host: str, package: Path | None, name: str | None) -> None:
     """Run the command `init` of `ctx` on `host`. Then select a context for the host, by default named after it."""
-    if has_host_flag(ctx):
-        raise InvalidArgument("--ssh names the host: leave out --host and --context")
-    address, contexts = parse_address(host), Contexts()
-    name = _name_of_context(contexts, address, name)
+    address = parse_address(host)
+    name = name_of_context(ctx, address, name)
     with ExitStack() as logins:
-        (node,) = _log_in(logins, [address], package, ctx.params["executor"])
+        (node,) = log_in(logins, [address], package, ctx.params["executor"])
         flags = _given_flags(ctx, but=("ssh", "package", "context_name"))
         is_new = node.init(flags, ctx.params["data_path_port"], ctx.params["force_new_cluster"])
         if is_new and ctx.params["autolock"]:
             print_text(node.unlock_key_text())
         node.let_user_open_socket()
+    use_host(ctx, name, address, is_new)
+    click.echo("To add hosts, run `pyswarm node add root@HOST`.")
+
+
+def use_host(ctx: click.Context, name: str, address: SshAddress, is_new: bool) -> None:
+    """Select the context `name` for a manager, and create it if necessary. `is_new` says whether its cluster is."""
+    contexts = Contexts()
     if name not in contexts.names():
         contexts.save(Context(name, (str(address),)))
     elif is_new:
         contexts.save(contexts.get(name))  # the context forgets the host's former cluster
     select_context(ctx, name)
     click.echo(f"{address.host} is a manager, and commands now use it through the context {name}.")
-    click.echo("To add hosts, run `pyswarm node add root@HOST`.")
 
 
-def _name_of_context(contexts: Contexts, address: SshAddress, wanted: str | None) -> str:
+def name_of_context(ctx: click.Context, address: SshAddress, wanted: str | None) -> str:
     """Return the name of a context that has `address`, or else a free name. Raises AlreadyExists."""
+    if has_host_flag(ctx):
+        raise InvalidArgument("--ssh names the host: leave out --host and --context")
+    contexts = Contexts()
     names = contexts.names_with(address)
     if wanted is None and names:
         return contexts.current() if contexts.current() in names else names[0]
@@ -87,7 +94,7 @@ def add(ctx: click.Context, /, hosts: tuple[str, ...], role: str, package: Path 
     addresses = list(dict.fromkeys(map(parse_address, hosts)))
     client.get("/swarm")  # only a manager can add nodes
     with ExitStack() as logins:
-        nodes = _log_in(logins, addresses, package, ctx.params["executor"])
+        nodes = log_in(logins, addresses, package, ctx.params["executor"])
         for node in nodes:
             node.check_may_join(client, role)
         for node in nodes:
@@ -98,19 +105,18 @@ def add(ctx: click.Context, /, hosts: tuple[str, ...], role: str, package: Path 
             click.echo(node.address.host)
 
 
-def _log_in(
-    logins: ExitStack, addresses: list[SshAddress], package: Path | None, executor: str | None
-) -> list[NewNode]:
+def log_in(logins: ExitStack, addresses: list[SshAddress], package: Path | None, executor: str | None) -> list[NewNode]:
     """Log in to all hosts, so that prompts and failed logins come before any change."""
     content = None if package is None else read_package(package)
     nodes = []
     for address in addresses:
         _report(f"{address.host}: logging in")
-        nodes.append(NewNode(logins.enter_context(root_shell(address, _ask_password)), content, _report, executor))
+        nodes.append(NewNode(logins.enter_context(root_shell(address, ask_password)), content, _report, executor))
     return nodes
 
 
-def _ask_password(prompt: str) -> str | None:
+@cache
+def ask_password(prompt: str) -> str | None:
     return str(click.prompt(prompt, hide_input=True, err=True)) if sys.stdin.isatty() else None
 
 

@@ -16,7 +16,7 @@ from core.errors import PyswarmError
 from core.executors import executor_of
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
-from core.settings import releases
+from core.settings import log_limit, releases
 from core.settings.volumes import Policy
 from pyswarm.cli.cluster.options import (
     advertise_option,
@@ -32,7 +32,17 @@ from pyswarm.cli.network.ipam import parse_range
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import F, FlagValue, Group, command
 from pyswarm.cli.parsing.host import require_linux, require_one_node
-from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
+from pyswarm.cli.parsing.options import (
+    BOOLEAN,
+    COUNT,
+    NUMBER,
+    PERIOD,
+    POSITIVE_COUNT,
+    POSITIVE_DURATION,
+    SIZE,
+    Choice,
+    Parsed,
+)
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.inputs.fields import comma_separated
@@ -115,6 +125,28 @@ _SETTINGS = (
         "Number of each stack's successful releases whose specs, images and secrets are kept for "
         "`pyswarm stack rollback` (at most 20; default 5; 0 in upgraded clusters).",
     ),
+    (
+        "log_limit",
+        SIZE,
+        "",
+        "LogLimit",
+        "Size to which each new task's log is limited, unless its service or its engine sets max-size or another "
+        "driver; 0 for no limit (default 50m; none in upgraded clusters).",
+    ),
+    (
+        "backup",
+        Parsed("plan", str),
+        "",
+        "Backup",
+        "Where and when the cluster backs itself up, like 'offsite every=1h keep=24h,7d,4w', or off (default off).",
+    ),
+    (
+        "backup_check",
+        POSITIVE_DURATION,
+        "",
+        "BackupCheck",
+        "Time between two checks of each backup target, which read an eighth of its data; 0 for none (default 168h).",
+    ),
 )
 """The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
 
@@ -136,6 +168,9 @@ def _with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagV
         given["release_policy"] == releases.SAFE or given["release_history"]
     ) and client.feature_level() < releases.SINCE:
         raise click.ClickException("the daemon has no releases: update pyswarm, and restart the daemon")
+    for name in ("log_limit", "backup", "backup_check"):
+        if given[name] is not None:
+            client.require_level(log_limit.SINCE, f"--{name.replace('_', '-')}")
     for name, _, section, field, _ in _SETTINGS:
         if given[name] is not None:
             put_at(spec, [section, field] if section else [field], given[name])
@@ -425,6 +460,13 @@ def _print_join_command(client: Client, role: str) -> None:
 def print_how_to_join(client: Client) -> None:
     _print_join_command(client, "worker")
     click.echo("To add a manager to this swarm, run 'pyswarm join-token manager' and follow the instructions.")
+
+
+@command("start-daemon", "Start this host's daemon unless it runs. `pyswarm recover --ssh` calls this.")
+@executor_option
+@click.pass_obj
+def start_own_daemon(client: Client, executor: str | None) -> None:
+    ensure_daemon(client, executor)
 
 
 def ensure_daemon(client: Client, executor: str | None = None) -> None:

@@ -1,4 +1,6 @@
-"""`explain`: the findings about the whole cluster."""
+"""`explain` and `status`: the findings about the whole cluster, and its risks."""
+
+from collections.abc import Iterable
 
 import click
 
@@ -9,8 +11,14 @@ from pyswarm.cli.parsing.options import filter_option, filters_of
 from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
-from pyswarm.client.texts.findings import ERROR, WARNING, labelled
+from pyswarm.client.texts.findings import ERROR, NOTE, RISKS, WARNING, by_nodes, indented, labelled, problems_in
 from pyswarm.common import api
+
+_FINDINGS = ApiPath[list[api.Finding]]("/pyswarm/findings")
+_STATUS_SINCE = 6
+"""A feature level (core.levels)."""
+_HAS_WARNINGS, _HAS_ERRORS = 2, 3
+"""Exit codes. 1 means that the cluster could not be asked."""
 
 
 @command("explain", "Show what needs attention in the cluster, and how to fix it.")
@@ -23,7 +31,7 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
     if not everything:
         wanted.setdefault("severity", {ERROR: True, WARNING: True})
     try:
-        found = client.get(ApiPath[list[api.Finding]]("/pyswarm/findings"), {"filters": wanted})
+        found = client.get(_FINDINGS, {"filters": wanted})
     except ApiError as error:
         if error.status != NOT_FOUND or error.kind:
             raise
@@ -37,6 +45,33 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
         print_text(line)
     if not found:
         print_text("no finding matches the filters" if filters else "nothing needs attention")
+
+
+@command(
+    "status",
+    "Show what is wrong now, what the failure of each node would cost, and which precautions are missing. The exit "
+    "code is 3 if there are errors now, 2 if there are only warnings, and 1 if the cluster does not respond.",
+)
+@click.option("--strict", is_flag=True, help="Also exit with 2 if a risk or a missing precaution has a warning.")
+@explain_format_option
+@click.pass_obj
+def status(client: Client, strict: bool, shown_as: str) -> None:
+    client.require_level(_STATUS_SINCE, "`pyswarm status`")
+    found = client.get(_FINDINGS, {"filters": {"severity": [ERROR, WARNING]}})
+    risks = client.get(ApiPath[list[api.Finding]](RISKS))
+    if shown_as == "json":
+        click.echo(dump_json({"Findings": found, "Risks": risks}, indent=4))
+    else:
+        sections: dict[str, Iterable[api.Finding]] = {
+            "Now": map(_with_subject, found) if found else [{"Message": "nothing needs attention", "Severity": NOTE}],
+            "If a node fails": ({**item, "Message": f"{nodes}: {item['Message']}"} for nodes, item in by_nodes(risks)),
+            "Precautions": (item for item in risks if item["Subject"]["Type"] == "cluster"),
+        }
+        print_text("\n\n".join("\n".join([title, *indented(labelled(items))]) for title, items in sections.items()))
+    if any(item["Severity"] == ERROR for item in found):
+        raise click.exceptions.Exit(_HAS_ERRORS)
+    if found or (strict and problems_in(risks)):
+        raise click.exceptions.Exit(_HAS_WARNINGS)
 
 
 def _with_subject(finding: api.Finding) -> api.Finding:

@@ -7,7 +7,7 @@ import click
 
 from core.clock import SECOND
 from core.settings.releases import SWARM
-from core.units import format_duration
+from core.units import format_duration, format_size
 from pyswarm.cli.output.printing import print_object, print_text
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import inspect_format_option
@@ -28,6 +28,7 @@ system = Group(
         "dial-stdio": ("pyswarm.cli.machine.dial", "dial_stdio", "Connect standard input and output to the daemon"),
         "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
         "info": (__name__, "info", "Show this node and its cluster"),
+        "start-daemon": ("pyswarm.cli.cluster.swarm", "start_own_daemon", "Start this host's daemon unless it runs"),
     },
     help="Show events and information.",
 )
@@ -93,6 +94,10 @@ def _settings(spec: api.ClusterSpec) -> Iterator[str]:
     yield f" Volume Placement: {spec.get('VolumePlacement') or _UNSET_PLACEMENT}"
     yield f" Release Policy: {spec.get('ReleasePolicy', SWARM)}"
     yield f" Release History: {spec.get('ReleaseHistory', 0)}"
+    if limit := spec.get("LogLimit"):
+        yield f" Log Limit: {format_size(limit)}"
+    if "Backup" in spec:
+        yield f" Backup: {spec['Backup']}"
     if "ImageCache" in spec:
         yield f" Image Cache: {spec['ImageCache']}"
     if spec.get("EncryptNetworks"):

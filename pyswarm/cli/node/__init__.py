@@ -11,8 +11,9 @@ node = Group(
         "ls": ("pyswarm.cli.node.listing", "list_nodes", "List nodes"),
         "promote": ("pyswarm.cli.node.change", "promote", "Promote one or more nodes to manager"),
         "ps": ("pyswarm.cli.node.listing", "ps", "List the tasks of one or more nodes (default: this node)"),
-        "rm": ("pyswarm.cli.node.change", "remove", "Remove one or more nodes from the cluster"),
+        "rm": ("pyswarm.cli.node.remove", "remove", "Remove one or more nodes from the cluster"),
         "update": ("pyswarm.cli.node.change", "update", "Update a node"),
+        "upgrade": ("pyswarm.cli.node.upgrade", "upgrade", "Upgrade pyswarm on the nodes, one at a time"),
     },
     help="Manage nodes.",
 )

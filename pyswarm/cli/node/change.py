@@ -1,18 +1,19 @@
-"""`node update`, `promote`, `demote` and `rm`."""
+"""`node update`, `promote` and `demote`."""
 
 from collections.abc import Callable
 
 import click
 
 from core.settings.volumes import MOVE_ON_DRAIN
+from core.words import pluralize
 from pyswarm.cli.node.listing import nodes_argument
-from pyswarm.cli.parsing.commands import command, for_each
+from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import LABEL, Choice, mapping
-from pyswarm.cli.volume.notes import print_drain, print_lost
+from pyswarm.cli.volume.notes import print_drain
 from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.client.connection import Client, path_to
-from pyswarm.client.errors import ApiError, fail_if
+from pyswarm.client.errors import ApiError
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api
@@ -55,9 +56,9 @@ def update(
         spec["Role"] = role or spec["Role"]
         return True
 
-    node_id = _read(client, reference)["ID"] if availability == "drain" else ""
+    node_id = read_node(client, reference)["ID"] if availability == "drain" else ""
     volumes = volumes_on(client, node_id) if node_id else []
-    _update_node(client, reference, change)
+    update_node(client, reference, change)
     click.echo(reference)
     if node_id:
         print_drain(client, node_id, volumes)
@@ -80,7 +81,7 @@ def change_labels(labels: dict[str, str], add: tuple[str, ...], remove: tuple[st
 @click.pass_obj
 def promote(client: Client, references: tuple[str, ...]) -> None:
     for reference in references:
-        if _set_role(client, reference, "manager"):
+        if set_role(client, reference, "manager"):
             click.echo(f"Node {reference} promoted to a manager in the swarm.")
 
 
@@ -89,29 +90,22 @@ def promote(client: Client, references: tuple[str, ...]) -> None:
 @click.pass_obj
 def demote(client: Client, references: tuple[str, ...]) -> None:
     for reference in references:
-        if _set_role(client, reference, "worker"):
+        if set_role(client, reference, "worker"):
             click.echo(f"Manager {reference} demoted in the swarm.")
 
 
-@command("rm", "Remove one or more nodes from the cluster.")
-@nodes_argument
-@click.option("-f", "--force", is_flag=True, help="Remove a node even if it is up or has volumes.")
-@click.pass_obj
-def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
-    def delete(reference: str) -> None:
-        volumes = volumes_on(client, _read(client, reference)["ID"]) if force else []
-        client.delete(path_to("/nodes", resolve_node(client, reference)), {"force": force})
-        click.echo(reference)
-        print_lost(client, volumes)
-
-    fail_if(for_each(references, delete))
+def why_not_empty(client: Client, node_id: str) -> str:
+    """Return an empty text if no task runs on the node."""
+    tasks = client.get("/tasks", {"filters": {"node": {node_id: True}}})
+    count = sum(task["Status"]["State"] in ("starting", "running") for task in tasks)
+    return f"the node still has {count} {pluralize(count, 'task')}" if count else ""
 
 
-def _read(client: Client, reference: str) -> api.Node:
+def read_node(client: Client, reference: str) -> api.Node:
     return client.get(path_to("/nodes", resolve_node(client, reference)))
 
 
-def _set_role(client: Client, reference: str, role: str) -> bool:
+def set_role(client: Client, reference: str, role: str) -> bool:
     """Set the role of a node. Return whether it changed."""
 
     def change(found: api.Node) -> bool:
@@ -121,16 +115,16 @@ def _set_role(client: Client, reference: str, role: str) -> bool:
         found["Spec"]["Role"] = role
         return True
 
-    return _update_node(client, reference, change)
+    return update_node(client, reference, change)
 
 
-def _update_node(client: Client, reference: str, change: Callable[[api.Node], bool]) -> bool:
+def update_node(client: Client, reference: str, change: Callable[[api.Node], bool]) -> bool:
     """Apply `change` to a node and send the result. Return False, without sending, if `change` returns False.
 
     If the cluster updates the node between reading and writing, the node is read again and `change` is applied again.
     """
     for attempts_left in reversed(range(_ATTEMPTS)):
-        found = _read(client, reference)
+        found = read_node(client, reference)
         if not change(found):
             return False
         try:

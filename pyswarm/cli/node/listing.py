@@ -5,6 +5,7 @@ from dataclasses import replace
 import click
 
 from core.units import format_size
+from core.versions import mixed_versions
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
@@ -71,6 +72,9 @@ def list_nodes(
         rows = [Row(row, **_usage(usage.get(row["ID"]))) for row in rows]
     print_listing(_USAGE_LISTING if shows_usage else LISTING, rows, template, quiet)
     errors = [f"node {_hostname(found)}: {message}" for found in nodes if (message := _error_while_ready(found))]
+    described = [found["Description"] for found in nodes if _hostname(found)]
+    if mixed := mixed_versions((item["Hostname"], item.get("PyswarmVersion", "")) for item in described):
+        errors.append(f"WARNING: {mixed}. Run `pyswarm node upgrade`")
     for warning in (*(swarm.get("Warnings") or ()), *(errors if not quiet else ())):
         print_text(warning, err=True)
 

@@ -10,7 +10,7 @@ import click
 FIRST_EXAMPLES = (
     "pyswarm init --ssh root@192.0.2.1    # create a cluster on this host",
     "pyswarm stack deploy                 # deploy the compose file in this folder",
-    "pyswarm explain                      # show what needs attention",
+    "pyswarm status                       # show what needs attention",
 )
 EXAMPLES = {
     "check": ["pyswarm check", "pyswarm check 192.0.2.1"],
@@ -25,9 +25,20 @@ EXAMPLES = {
     ],
     "join": ["pyswarm join --token - 192.0.2.1:2377 < token-file"],
     "join-token": ["pyswarm join-token -q worker"],
-    "update": ["pyswarm update --autolock=true --task-history-limit 10", "pyswarm update --volume-placement pin"],
+    "update": [
+        "pyswarm update --autolock=true --task-history-limit 10",
+        "pyswarm update --backup 'offsite every=1h keep=24h,7d,4w'",
+    ],
     "ca": ["pyswarm ca > root.pem", "pyswarm ca --rotate"],
-    "backup": ["pyswarm backup --passphrase-file /root/passphrase /mnt/swarm.backup"],
+    "recover": [
+        "pyswarm recover --ssh root@192.0.2.9 --credentials backup.env s3:https://s3.example.com/backups",
+        "pyswarm recover --trial --credentials backup.env /mnt/nas/backups",
+    ],
+    "status": ["pyswarm status", "pyswarm status --strict --format json"],
+    "notify add": ["pyswarm notify add team - < url-file", "pyswarm notify add --heartbeat watch - < url-file"],
+    "node upgrade": ["pyswarm node upgrade", "pyswarm node upgrade --reboot", "pyswarm node upgrade admin@192.0.2.4"],
+    "node rm": ["pyswarm node rm --drain w1"],
+    "backup": ["pyswarm backup", "pyswarm backup --passphrase-file /root/passphrase /mnt/swarm.backup"],
     "restore": ["pyswarm restore --passphrase-file /root/passphrase /mnt/swarm.backup"],
     "dashboard": ["pyswarm dashboard", "pyswarm dashboard --read-only --port 9000"],
     "exec": ["pyswarm exec web", "pyswarm exec -it web.3 sh", "pyswarm exec -i db psql < dump.sql"],
@@ -119,7 +130,10 @@ EXAMPLES = {
     "service rollback": ["pyswarm service rollback web"],
     "service history": ["pyswarm service history --since 3h web"],
     "service ps": ["pyswarm service ps --filter desired-state=running web"],
-    "service logs": ["pyswarm service logs --follow --tail 100 web"],
+    "service logs": [
+        "pyswarm service logs --follow --tail 100 web",
+        "pyswarm service logs --grep timeout --since 2h web",
+    ],
     "service rebalance": ["pyswarm service rebalance --start-first web"],
     "stack deploy": [
         "pyswarm stack deploy",
@@ -148,8 +162,8 @@ _DEPENDENCIES = "id, label, name"
 _SERVICES = "id, label, mode, name, runtime"
 _TASKS = "desired-state, id, label, name, node, runtime, service"
 _EVENTS = (
-    "backup-target, certificate, config, container, daemon, event, image, label, network, node, path, plugin, release, "
-    "router, scope, secret, service, type, volume"
+    "backup-target, certificate, config, container, daemon, event, image, label, network, node, notifier, path, "
+    "plugin, release, router, scope, secret, service, type, volume"
 )
 FILTERS = {
     "cert ls": _DEPENDENCIES,
@@ -161,6 +175,7 @@ FILTERS = {
     "network prune": "label, label!, until",
     "node ls": "id, label, membership, name, node.label, role",
     "node ps": _TASKS,
+    "notify ls": _DEPENDENCIES,
     "route ls": "host, service, stack",
     "secret ls": _DEPENDENCIES,
     "service ls": _SERVICES,

@@ -23,6 +23,9 @@ from pyswarm.client.lookups import no_such_service
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 
+_GREP_SINCE = 6
+"""A feature level (core.levels)."""
+
 
 def log_flags(command: F) -> F:
     """Add the flags of `logs` to a command. `print_logs` takes their values."""
@@ -38,6 +41,12 @@ def log_flags(command: F) -> F:
             ),
             click.option(
                 "--since", default="", help="Show lines after a time: 2013-01-02T13:23:37Z, or 42m for 42 minutes ago."
+            ),
+            click.option(
+                "--grep",
+                multiple=True,
+                metavar="TEXT",
+                help="Show only lines with this text, in any letter case; repeatable. The nodes do the search.",
             ),
             click.option("-t", "--timestamps", is_flag=True, help="Show timestamps."),
             click.option("--details", is_flag=True, help="Show the log driver's details, such as labels."),
@@ -83,6 +92,9 @@ def print_logs(
         "timestamps": given["timestamps"],
         "details": given["details"] or not given["raw"],
     }
+    if given["grep"]:
+        client.require_level(_GREP_SINCE, "--grep")
+        options["grep"] = "\n".join(given["grep"])
     prefix = _Prefix(client, len(str(slots)), given)
     frames = FrameParser()
     for chunk in client.stream(path, {**options, **(query or {})}):

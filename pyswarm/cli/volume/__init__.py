@@ -26,6 +26,7 @@ volume = Group(
 target = Group(
     "target",
     {
+        "check": (_TARGET, "check", "Read the backups on a target back"),
         "create": (_TARGET, "create", "Create a backup target"),
         "inspect": (_TARGET, "inspect", "Display detailed information on one or more backup targets"),
         "ls": (_TARGET, "list_targets", "List backup targets"),

@@ -126,3 +126,27 @@ class DrainProgress:
     def _not_moved(self, volume: api.Volume) -> str:
         reason = self.refusals.get(volume["Name"]) or " ".join(volume["Problems"])
         return ": ".join(filter(None, [f"{volume['Name']} was not moved", reason]))
+
+
+@dataclass
+class RecoveryProgress:
+    """Progress of the restores after a recovery. `names` are those of the volumes."""
+
+    names: Sequence[str]
+    _idle_polls: int = field(default=0, init=False)
+
+    def report(self, volumes: Mapping[str, api.Volume]) -> Report:
+        """Report an error only when no restore is in progress any more."""
+        lines, errors, is_busy = list[Line](), list[str](), False
+        for volume in filter(None, map(volumes.get, self.names)):
+            transfer = volume.get("Transfer")
+            report = transfer_report(volume, volume) if transfer else Report([Line(volume["Name"], "waiting")])
+            lines += report.lines
+            is_busy |= transfer is not None and not (report.done or report.error)
+            if not report.done:
+                errors.append(report.error or " ".join(volume["Problems"]) or f"{volume['Name']} is not restored yet")
+        self._idle_polls = 0 if is_busy else self._idle_polls + 1
+        has_started = all("Transfer" in volumes[name] for name in self.names if name in volumes)
+        if not errors or self._idle_polls < (MAX_IDLE_POLLS if has_started else 3 * MAX_IDLE_POLLS):
+            return Report(lines, done=not errors)
+        return Report(lines, error="\n".join([*errors, "The cluster runs, and restores these volumes when it can."]))

@@ -1,4 +1,4 @@
-"""`volume target create`, `ls`, `inspect` and `rm`."""
+"""`volume target create`, `ls`, `inspect`, `check` and `rm`."""
 
 import time
 
@@ -9,6 +9,7 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import LABEL, SECRET_NAME, filters_of, inspect_format_option, listing_flags, mapping
 from pyswarm.cli.volume.calls import TARGETS, complete_targets
+from pyswarm.cli.volume.waiting import run_on_target
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import ago, natural_sort_key
@@ -75,6 +76,14 @@ def inspect(client: Client, references: tuple[str, ...], template: str) -> None:
     errors = for_each(references, lambda reference: found.append(client.get(path_to(TARGETS, reference))))
     print_inspected(found, template)
     fail_if(errors)
+
+
+@command("check", "Read all backups of this cluster and its volumes on a target back, and report any damage.")
+@click.argument("reference", metavar="TARGET", shell_complete=complete_targets)
+@click.pass_obj
+def check(client: Client, reference: str) -> None:
+    run_on_target(client, reference, "check")
+    print_text(f"The backups on {reference} are intact.")
 
 
 @command("rm", "Remove one or more backup targets. The backups that are stored there are kept.")

@@ -1,34 +1,54 @@
-"""Waits for the work that nodes do on volumes."""
+"""Waits for the work that nodes do on volumes and backup targets."""
 
 import time
 from collections.abc import Callable, Sequence
+from typing import Literal
 
 import click
 
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
-from pyswarm.cli.volume.calls import find_volume, send
+from pyswarm.cli.volume.calls import TARGETS, find_volume, send
 from pyswarm.cli.volume.progress import DrainProgress
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import ApiError
-from pyswarm.client.progress.report import Report
+from pyswarm.client.progress.report import Line, Report
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
+_RUNS: dict[str, Literal["ClusterBackup", "Check"]] = {"backup": "ClusterBackup", "check": "Check"}
+_RUNS_SINCE = 6
+"""A feature level (core.levels)."""
 
 
 def wait_for_volume(client: Client, name: str, report_on: Callable[[api.Volume | None], Report]) -> None:
     """Wait for an operation on one volume. `report_on` gets None if the volume does not exist."""
-    _wait(lambda: report_on(find_volume(client, name)))
+    wait_for_reports(lambda: report_on(find_volume(client, name)))
 
 
 def wait_for_drain(client: Client, volumes: Sequence[api.Volume]) -> None:
     """Wait until the volumes of a drained node have moved. `volumes` were read before the drain."""
     progress = DrainProgress(volumes, _repeat_failed_moves(client, volumes))
-    _wait(lambda: progress.report({volume["Name"]: volume for volume in client.get(VOLUMES)}))
+    wait_for_reports(lambda: progress.report({volume["Name"]: volume for volume in client.get(VOLUMES)}))
     print_text(f"The old copies on {volumes[0]['Hostname']} are deleted after 24 hours.")
+
+
+def run_on_target(client: Client, reference: str, action: Literal["backup", "check"]) -> None:
+    """Let the leader back the cluster up to a target, or check the target, and wait for the end."""
+    path, key = path_to(TARGETS, reference), _RUNS[action]
+    client.require_level(_RUNS_SINCE, f"a {action} on a target")
+    before = client.get(path).get(key)
+    client.post(f"{path}/{action}")
+
+    def report() -> Report:
+        runs = client.get(path)[key]
+        if runs["Running"] and runs.get("FinishedAt") == (before and before.get("FinishedAt")):
+            return Report([Line(reference, f"the {action} runs")])
+        return Report(done=True, error=runs["Error"] and f"the {action} has failed: {runs['Error']}")
+
+    wait_for_reports(report)
 
 
 def _repeat_failed_moves(client: Client, volumes: Sequence[api.Volume]) -> dict[str, str]:
@@ -46,7 +66,7 @@ def _repeat_failed_moves(client: Client, volumes: Sequence[api.Volume]) -> dict[
     return refusals
 
 
-def _wait(poll: Callable[[], Report]) -> None:
+def wait_for_reports(poll: Callable[[], Report]) -> None:
     """Show the reports that `poll` returns until one is `done`. Raise click.ClickException for one with an error.
 
     An interrupt ends the command, but not the operation. The exit code is then not 0, so that a script does not go on

@@ -1,6 +1,7 @@
 """Installs pyswarm and its executor's programs on a host with apt and systemd. Each step can be repeated."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from core.errors import InvalidArgument
@@ -59,8 +60,8 @@ test "$(dpkg-deb -f pyswarm.deb Package)" = pyswarm || fail "the file of --packa
 _REQUIRE_PACKAGE = """
 given=$(dpkg-deb -f pyswarm.deb Version)
 test "$(dpkg-query -Wf '${db:Status-Status} ${Version}' pyswarm 2>/dev/null)" = "installed $given" ||
-    fail "it is a node already, so --package would not be used. To upgrade it to $given, copy the package there," \\
-        "and run 'apt install ./FILE'. Otherwise, leave out --package."
+    fail "it is a node already, so --package would not be used. To upgrade it to $given, run" \\
+        "'pyswarm node upgrade --package FILE'. Otherwise, leave out --package."
 """
 _CONTROL_BYTES = 1 << 16
 """A package's description is within this many bytes of its start."""
@@ -75,18 +76,38 @@ home=/opt/pyswarm
 others=$(ls -Am -I .gitignore $home 2>/dev/null | head -n 3) # a purge of version 0.3.0 has left venv's .gitignore
 test -e $home/pyvenv.cfg || test -z "$others" || fail "$home has other files: move them away: $others"
 cat >"$1"
+unit=/etc/systemd/system/pyswarm.service is_edited=
+for shipped in $home/lib/python3*/site-packages/pyswarm/daemon/pyswarm.service; do
+    test ! -f $unit || test ! -f $shipped || cmp -s $unit $shipped || is_edited=yes
+done
 advice="The installation has failed. The host needs PyPI for it; otherwise, give a Debian package with --package."
 step /usr/bin/python3 -m zipfile -e "$1" files
 step /usr/bin/python3 -m venv $home
-step $home/bin/pip install --no-cache-dir --disable-pip-version-check -c files/*.dist-info/{LOCK} "./$1"
+pip="$home/bin/pip install --no-cache-dir --disable-pip-version-check"
+step $pip -c files/*.dist-info/{LOCK} "./$1"
+test -z "${{2-}}" || step $pip --force-reinstall --no-deps "./$1" # an interrupted upgrade may have left a part
 advice="The daemon cannot be set up. Correct this on the host, and run the command again."
 step groupadd --force --system {SOCKET_GROUP}
-cp files/pyswarm/daemon/pyswarm.service /etc/systemd/system/
-step systemctl daemon-reload
 step systemctl unmask pyswarm.service # the removal of the Debian package masks it
+test -n "$is_edited" || cp files/pyswarm/daemon/pyswarm.service $unit
+step systemctl daemon-reload
 step systemctl enable pyswarm.service
 ln -sf $home/bin/pyswarm /usr/local/bin/pyswarm
 """
+_REQUIRE_LAYOUT = """
+test -e /opt/pyswarm/pyvenv.cfg && test -d /run/systemd/system ||
+    fail "pyswarm was installed there by other means than its package or SSH. Upgrade it in the same way, restart" \\
+        "its daemon, and run this command again."
+"""
+_REQUIRE_VERSION = """
+given=$(dpkg-deb -f pyswarm.deb Version | sed 's/~/./; s/+.*//')
+test "$given" = "$1" || fail "the package has version $given, but this command has $1: use the same version of both"
+"""
+_MAIN_PID = """
+main_pid() { systemctl show --value -p MainPID pyswarm.service; }
+before=$(main_pid)
+"""
+_RESTART = "step systemctl restart pyswarm.service\n"
 
 
 def read_package(file: Path) -> bytes:
@@ -112,6 +133,25 @@ def install(shell: RootShell, facts: Facts, package: bytes | None, executor: str
     elif wheel is not None:
         report("installing pyswarm and its libraries")
         _run(shell, _FILES, wheel[0], input=wheel[1])
+
+
+def upgrade(shell: RootShell, facts: Facts, package: bytes | None) -> None:
+    """Install `package`, or else this client's own files, over an earlier version, and restart the daemon."""
+    _run(shell, _SYSTEM_PACKAGES, *system_packages(replace(facts, has=facts.has - {"pyswarm"}), package is not None))
+    if package is None:
+        name, content = own_wheel()
+        _run(shell, _FILES + _RESTART, name, "again", input=content)
+    else:
+        _run(
+            shell, _RECEIVE_PACKAGE + _MAIN_PID + _PACKAGE + f"test $(main_pid) != $before || {_RESTART}", input=package
+        )
+
+
+def check_upgradable(shell: RootShell, package: bytes | None, version: str) -> None:
+    """Raise OperationFailed if pyswarm was installed by other means, or if `package` does not have `version`."""
+    _run(shell, _REQUIRE_LAYOUT)
+    if package is not None:
+        _run(shell, _RECEIVE_PACKAGE + _REQUIRE_VERSION, version, input=package[:_CONTROL_BYTES])
 
 
 def require_package(shell: RootShell, package: bytes | None) -> None:

@@ -7,11 +7,12 @@ from ipaddress import ip_address
 
 from core.errors import FailedPrecondition
 from pyswarm.client.connection import Client, path_to
+from pyswarm.client.contexts import Contexts
 from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.hosts.facts import SURVEY, Facts, parse_facts, system_packages
 from pyswarm.client.hosts.install import Report, install, require_package
-from pyswarm.client.hosts.shell import RootShell
+from pyswarm.client.hosts.shell import RootShell, json_lines
 from pyswarm.client.lookups import manager_address
 from pyswarm.client.retry import INTERVAL, with_retries
 from pyswarm.common import api
@@ -54,15 +55,33 @@ class NewNode:
         try:
             self._shell.output(*command)
         except OperationFailed:
-            own, is_chosen = self._shell.server_address, any(flag.startswith("--advertise-addr") for flag in flags)
-            if is_chosen or not own or ip_address(own).is_loopback:
+            if any(flag.startswith("--advertise-addr") for flag in flags) or not (own := self.address_to_advertise()):
                 raise
-            if not (self._swarm() or {}).get("HasSeveralAddresses"):
-                raise
-            self._report(f"has several addresses; nodes will connect to {own} (to choose, use --advertise-addr)")
-            self._shell.output(*command, "--advertise-addr", f"[{own}]" if ":" in own else own)
-        self._note_private_address((self._swarm() or {}).get("NodeAddr", ""))
+            self._shell.output(*command, "--advertise-addr", own)
+        swarm = self._shell.swarm() or {}
+        Contexts().remember_login(swarm["NodeID"], self.address)
+        self._note_private_address(swarm.get("NodeAddr", ""))
         return True
+
+    def start_daemon(self) -> None:
+        """Install what is missing, and start the daemon for the login's user. Refuse a node of a cluster."""
+        facts, swarm = self._survey()
+        if swarm is not None:
+            raise self._refusal(f"it is a node of a cluster. {self._how_to_leave}")
+        self._prepare(facts, 0)
+        self._shell.output(
+            *self._shell.pyswarm("system", "start-daemon", *(("--executor", self._executor) if self._executor else ()))
+        )
+        if not self.let_user_open_socket():
+            raise self._refusal("log in as root")
+
+    def address_to_advertise(self) -> str:
+        """Return the address that SSH has reached, if the host's daemon cannot choose one; else an empty text."""
+        own = self._shell.server_address
+        if not own or ip_address(own).is_loopback or not (self._shell.swarm() or {}).get("HasSeveralAddresses"):
+            return ""
+        self._report(f"has several addresses; nodes will connect to {own} (to choose, use --advertise-addr)")
+        return f"[{own}]" if ":" in own else own
 
     def check_may_join(self, client: Client, role: str) -> None:
         """Raise PyswarmError if `join` would refuse the host, or would not use the package. Change nothing."""
@@ -81,7 +100,7 @@ class NewNode:
         self._report(f"joining as a {role}")
         token = client.get("/swarm")["JoinTokens"][role.capitalize()]
         self._shell.output(*self._shell.pyswarm("join", "--token", "-", *flags, manager), input=f"{token}\n".encode())
-        self._wait_until_ready(client, (self._swarm() or {})["NodeID"], role)
+        self._wait_until_ready(client, (self._shell.swarm() or {})["NodeID"], role)
 
     def let_user_open_socket(self) -> bool:
         """Add the login's user to the socket's group if necessary. Return whether the user can now open the socket."""
@@ -107,7 +126,7 @@ class NewNode:
         Raises FailedPrecondition if the membership is unknown, or if pyswarm cannot be installed.
         """
         facts = parse_facts(self._shell.output("sh", "-c", SURVEY))
-        swarm = self._swarm() if "pyswarm" in facts.has else None
+        swarm = self._shell.swarm() if "pyswarm" in facts.has else None
         if swarm is None and "state" in facts.has:
             raise self._refusal(
                 "it has the state of a node in /var/lib/pyswarm, but no daemon runs. Start the daemon there with "
@@ -122,12 +141,6 @@ class NewNode:
         except FailedPrecondition as error:
             raise self._refusal(error.message) from None
         return facts, None
-
-    def _swarm(self) -> api.SwarmInfo | None:
-        """Return the membership as in GET /info, or None if the daemon does not respond."""
-        done = self._shell.run(*self._shell.pyswarm("info", "--format", "json"))
-        found: list[api.Info] = list(map(json.loads, _json_lines(done.stdout)))
-        return found[0]["Swarm"] if found else None
 
     def _own_node(self, client: Client, swarm: api.SwarmInfo | None, role: str) -> api.Node | None:
         """Return the host's node in `client`'s cluster, or None. Refuse a host of another cluster or role."""
@@ -148,7 +161,7 @@ class NewNode:
         port = ("--data-path-port", str(data_path_port)) if data_path_port else ()
         executor = ("--executor", self._executor) if self._executor else ()
         done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *executor, *port, *peer))
-        findings: list[dict[str, str]] = list(map(json.loads, _json_lines(done.stdout)))
+        findings: list[dict[str, str]] = list(map(json.loads, json_lines(done.stdout)))
         for finding in findings:
             if finding["Status"] == "warning":
                 self._report(f"WARNING: {finding['Details']}")
@@ -159,6 +172,7 @@ class NewNode:
 
     def _wait_until_ready(self, client: Client, node_id: str, role: str) -> None:
         advice = f"The host has joined. See `pyswarm node ls`, and `{self.address.ssh_command} pyswarm info`."
+        Contexts().remember_login(node_id, self.address)
         end = time.monotonic() + _READY_TIMEOUT
         while True:
             node = with_retries(lambda: client.get(path_to("/nodes", node_id)), advice)
@@ -166,7 +180,7 @@ class NewNode:
             if node["Status"]["State"] == "ready" and (role == "worker" or is_voting):
                 self._report(f"ready as {role} {node['Description']['Hostname']} ({node_id})")
                 self._note_private_address(node["Status"].get("Addr", ""))
-                for warning in data_path_warnings(self._swarm):
+                for warning in data_path_warnings(self._shell.swarm):
                     self._report(f"WARNING: {warning}")
                 return
             if time.monotonic() > end:
@@ -200,8 +214,3 @@ def hides_public_address(advertised: str, ssh_client: str) -> bool:
         return ip_address(ssh_client).is_global and not ip_address(advertised).is_global
     except ValueError:  # a host name, or SSH has not told the address
         return False
-
-
-def _json_lines(output: str) -> list[str]:
-    """Return the JSON objects in the lines of `output`. A user's shell may print other lines at its start."""
-    return [line for line in output.splitlines() if line.startswith('{"')]

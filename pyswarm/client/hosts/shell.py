@@ -1,5 +1,6 @@
 """Runs commands as root on a host."""
 
+import json
 import shlex
 import subprocess
 from collections.abc import Callable, Iterator
@@ -10,6 +11,7 @@ from core.errors import FailedPrecondition
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.session import SSH_FAILED, Session, private_folder
+from pyswarm.common import api
 
 AskPassword = Callable[[str], str | None]
 """Gets a prompt, and returns the user's input, or None if it cannot ask."""
@@ -57,6 +59,15 @@ class RootShell:
         """Return a command for the host's own daemon, whichever context root uses there."""
         return ("pyswarm", "--host", f"unix://{self.address.socket}", *arguments)
 
+    def objects(self, *arguments: str) -> list[str]:
+        """Return the JSON objects that a command of pyswarm prints, one in each line; none if it fails."""
+        return json_lines(self.run(*self.pyswarm(*arguments, "--format", "json")).stdout)
+
+    def swarm(self) -> api.SwarmInfo | None:
+        """Return the membership as in GET /info, or None if the daemon does not respond."""
+        found: list[api.Info] = list(map(json.loads, self.objects("info")))
+        return found[0]["Swarm"] if found else None
+
     def _use_sudo(self, ask_password: AskPassword) -> None:
         self._sudo = ("sudo", "-n", "--")
         done = self.run("true")
@@ -72,6 +83,11 @@ class RootShell:
                 f"{self.address.host}: {self.user} cannot become root: {reason}\n"
                 "Log in as root, or as a user with sudo. If sudo needs a password, run this command in a terminal."
             )
+
+
+def json_lines(output: str) -> list[str]:
+    """Return the JSON objects in the lines of `output`. A user's shell may print other lines at its start."""
+    return [line for line in output.splitlines() if line.startswith('{"')]
 
 
 @contextmanager

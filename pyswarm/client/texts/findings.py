@@ -2,11 +2,15 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from core.words import shortened
 from pyswarm.common import api
 
 ERROR, WARNING, PROGRESS, NOTE = "error", "warning", "progress", "note"
 VOLUME = "volume"
+RISKS = "/pyswarm/risks"
 _INDENT = "    "
+_LONGEST_NAMES = 40
+"""In bytes."""
 
 
 def findings_of(response: api.Findings | api.Explanation | api.ReleasedService | None) -> list[api.Finding]:
@@ -36,6 +40,18 @@ def labelled(findings: Iterable[api.Finding]) -> Iterator[str]:
         message, *rest = lines_of(finding)
         yield f"{finding['Severity'].upper()}: {message}" if problems_in([finding]) else message
         yield from rest
+
+
+def by_nodes(risks: Iterable[api.Finding]) -> list[tuple[str, api.Finding]]:
+    """Return the risks of nodes, each once, with the names of the nodes that have it. Warnings come first."""
+    groups: dict[tuple[str, str], list[api.Finding]] = {}
+    for risk in risks:
+        if risk["Subject"]["Type"] == "node":
+            groups.setdefault((risk["Message"], risk.get("Remedy", "")), []).append(risk)
+    ordered = sorted(groups.values(), key=lambda same: (not problems_in(same), len(same)))
+    return [
+        (shortened(", ".join(item["Subject"]["Name"] for item in same), _LONGEST_NAMES), same[0]) for same in ordered
+    ]
 
 
 def indented(lines: Iterable[str]) -> list[str]:

@@ -47,6 +47,9 @@ class ClusterSpec(TypedDict, total=False):
     EncryptNetworks: bool
     ReleasePolicy: str
     ReleaseHistory: int
+    LogLimit: int
+    Backup: str
+    BackupCheck: int
 
 
 class Cluster(Meta):

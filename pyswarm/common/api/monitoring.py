@@ -2,6 +2,8 @@
 
 from typing import NotRequired, TypedDict, final
 
+from pyswarm.common.api.base import Labels, Meta
+
 Subject = TypedDict("Subject", {"Type": str, "Name": str, "ID": str}, total=False)
 
 
@@ -75,6 +77,18 @@ class ServiceStatus(TypedDict, total=False):
     Awaits: str
     Rejections: int
     Slots: list[Slot]
+
+
+NotifierSpec = TypedDict("NotifierSpec", {"Name": str, "Labels": Labels, "Heartbeat": bool})
+
+
+class Notifier(Meta):
+    Spec: NotifierSpec
+    Scheme: str
+    Problems: list[str]
+    Queued: int
+    Error: NotRequired[str]
+    SentAt: NotRequired[str]
 
 
 class HistoryEntry(TypedDict):

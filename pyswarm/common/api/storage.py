@@ -89,6 +89,7 @@ class Volume(Meta, VolumePlace, Schedules):
     Placement: str
     Labels: Labels
     Problems: list[str]
+    AwaitsRestore: NotRequired[bool]
     Removing: bool
     RemovalError: str
     Left: NotRequired[Departure]
@@ -115,6 +116,25 @@ class BackupTargetSpec(TypedDict, total=False):
 
 class BackupTarget(Meta):
     Spec: BackupTargetSpec
+    ClusterBackup: NotRequired[Runs]
+    Check: NotRequired[Runs]
+
+
+RecoveredVolume = TypedDict(
+    "RecoveredVolume", {"Name": str, "Hostname": str, "At": NotRequired[str], "Size": int, "Error": str}
+)
+
+
+class RecoveryPlan(TypedDict):
+    ClusterID: str
+    Snapshot: str
+    At: str
+    Nodes: list[str]
+    Services: list[str]
+    Images: int
+    Folders: list[str]
+    Volumes: list[RecoveredVolume]
+    Answering: list[str]
 
 
 class HostPath(Meta):

@@ -4,7 +4,7 @@ Importing this module loads the manager's modules. So the daemon imports it at t
 or a minute after its start.
 """
 
-from core.model import BackupTarget, Config, Secret
+from core.model import BackupTarget, Config, Notifier, Secret
 from manager.state.store import Kind
 from pyswarm.daemon.api.handlers import (
     backup,
@@ -19,6 +19,7 @@ from pyswarm.daemon.api.handlers import (
     logs,
     networks,
     nodes,
+    notifiers,
     objects,
     paths,
     port_forward,
@@ -76,6 +77,8 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/swarm/unlock", swarm.unlock),
     ("GET", "/pyswarm/backup", backup.backup),
     ("POST", "/pyswarm/restore", backup.restore),
+    ("POST", "/pyswarm/recovery/plan", backup.plan_recovery),
+    ("POST", "/pyswarm/recovery", backup.recover),
     ("GET", "/nodes", nodes.list_nodes),
     ("GET", "/nodes/{ref}", nodes.inspect),
     ("POST", "/nodes/{ref}/update", nodes.update),
@@ -88,6 +91,12 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/services/{ref}/update", services.update),
     ("DELETE", "/services/{ref}", services.remove),
     ("GET", "/pyswarm/findings", explanations.list_findings),
+    ("GET", "/pyswarm/risks", explanations.list_risks),
+    ("GET", "/pyswarm/notifiers", objects.of[Notifier].list_all),
+    ("GET", "/pyswarm/notifiers/{ref}", objects.of[Notifier].inspect),
+    ("POST", "/pyswarm/notifiers/create", notifiers.create),
+    ("POST", "/pyswarm/notifiers/{ref}/test", notifiers.try_out),
+    ("DELETE", "/pyswarm/notifiers/{ref}", objects.of[Notifier].remove),
     ("GET", "/pyswarm/status", explanations.list_statuses),
     ("GET", "/pyswarm/services/{ref}/explain", explanations.explain_service),
     ("GET", "/pyswarm/services/{ref}/findings", explanations.service_findings),
@@ -131,6 +140,7 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/pyswarm/services/volumes", volumes.of_spec),
     ("GET", "/pyswarm/nodes/{ref}/volumes", volumes.of_node),
     *_object_routes("/pyswarm/backup-targets", BackupTarget),
+    *(("POST", f"/pyswarm/backup-targets/{{ref}}/{action}", backup.request_run) for action in ("backup", "check")),
     ("POST", "/pyswarm/blobs/missing", blobs.missing),
     ("PUT", "/pyswarm/blobs/{digest}", blobs.upload),
     ("POST", "/pyswarm/images", images.create),

@@ -6,6 +6,7 @@ import asyncio
 import os
 import time
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from aiohttp import web
@@ -15,6 +16,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from core.errors import FailedPrecondition, PyswarmError
+from core.linux.filesystems import Space
 from core.logs import logger
 from pyswarm.daemon.metrics.containers import SampleCollector
 from pyswarm.daemon.node.addresses import parse_host_port
@@ -51,6 +53,9 @@ class Observed(Protocol):
 
     @property
     def blocked_peers(self) -> int: ...
+
+    @property
+    def disks(self) -> Mapping[Path, Space]: ...
 
     @property
     def meter(self) -> Meter | None:
@@ -174,6 +179,11 @@ class NodeCollector(Collector):
         yield repairs
         text = "Probed nodes from which or to which the packets of networks are lost"
         yield GaugeMetricFamily("swarm_agent_blocked_peers", text, self._node.blocked_peers)
+        text = "Used share of a disk with the daemon's state, images or volumes"
+        disks = GaugeMetricFamily("swarm_agent_disk_used_ratio", text, labels=["path"])
+        for path, space in self._node.disks.items():
+            disks.add_metric([str(path)], space.share)
+        yield disks
         manager = self._node.manager
         yield GaugeMetricFamily("swarm_node_manager", "Whether this node is a manager", manager is not None)
         if manager is None:
@@ -182,6 +192,7 @@ class NodeCollector(Collector):
         yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
         from pyswarm.daemon.metrics.cluster import total_metrics
         from pyswarm.daemon.metrics.images import image_metrics
+        from pyswarm.daemon.metrics.precautions import precaution_metrics
         from pyswarm.daemon.metrics.releases import release_metric
         from pyswarm.daemon.metrics.routes import certificate_metrics
         from pyswarm.daemon.metrics.volumes import path_metric, volume_metrics
@@ -191,4 +202,5 @@ class NodeCollector(Collector):
         yield path_metric(manager.store)
         yield from image_metrics(manager.store)
         yield release_metric(manager.store)
+        yield from precaution_metrics(manager.store)
         yield from certificate_metrics(manager.store, time.time_ns())

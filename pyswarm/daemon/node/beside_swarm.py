@@ -13,9 +13,9 @@ from core.docker import engine_swarm
 from core.errors import FailedPrecondition
 from core.ports import DATA_PATH_PORT, MANAGER_PORT
 from pyswarm.daemon.node.addresses import ANY_ADDRESS, parse_host_port
-from pyswarm.daemon.node_api import InitRequest, JoinRequest, RestoreRequest
+from pyswarm.daemon.node_api import InitRequest, JoinRequest, RecoveryRequest, RestoreRequest
 
-_Request = TypeVar("_Request", InitRequest, JoinRequest, RestoreRequest)
+_Request = TypeVar("_Request", InitRequest, JoinRequest, RecoveryRequest, RestoreRequest)
 
 
 def with_listen_port(request: _Request, engine: Mapping[str, Any]) -> _Request:

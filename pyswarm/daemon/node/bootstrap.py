@@ -4,9 +4,10 @@ from dataclasses import replace
 
 from core.clock import WallClock
 from core.docker import engine_swarm
-from core.errors import FailedPrecondition, Unavailable
+from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.ids import new_id
 from core.model import NodeDescription, NodeStatus
+from core.settings import log_limit
 from core.settings.releases import DEFAULT_HISTORY, SAFE
 from core.settings.volumes import Policy
 from identity.credentials import Credentials
@@ -35,6 +36,8 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     Raises InvalidArgument for invalid addresses or settings.
     """
     validate_cluster_spec(request.spec)
+    if request.spec.backup:
+        raise InvalidArgument("a new cluster has no backup target yet: create one, then run `pyswarm update --backup`")
     if request.spec.encrypt_networks and (problem := encryption_problem(config.userspace_wireguard)):
         raise FailedPrecondition(f"this node cannot encrypt networks: {problem}")
     engine = await engine_info(config.engine)
@@ -48,6 +51,7 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
         volume_placement=request.spec.volume_placement or Policy.PIN.value,
         release_policy=request.spec.release_policy or SAFE,
         release_history=DEFAULT_HISTORY if request.spec.release_history is None else request.spec.release_history,
+        log_limit=log_limit.DEFAULT if request.spec.log_limit is None else request.spec.log_limit,
     )
     cluster = replace(
         new_cluster(now, new_id, spec),

@@ -139,7 +139,7 @@ async def _join_at(
             response = await _get_root(address, clock, unavailable, timeout_factor)
             root = response.cert
             _check_root(address, root, parsed)
-            await _check_certificate_chain(address, root)
+            await check_certificate_chain(address, root)
             check_port(response.data_path_port)
             return await _request_certificate(address, root, token, availability, unavailable, timeout_factor)
     except TimeoutError:
@@ -217,7 +217,7 @@ def _check_root(address: str, root: bytes, token: JoinToken) -> None:
         )
 
 
-async def _check_certificate_chain(address: str, root: bytes) -> None:
+async def check_certificate_chain(address: str, root: bytes) -> None:
     """Raise PermissionDenied unless the server's certificate chain leads to `root`."""
     target = parse_host_port(address)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

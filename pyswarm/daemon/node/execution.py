@@ -4,11 +4,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from identity.credentials import Credentials
-from pyswarm.daemon.config import DaemonConfig
+from pyswarm.daemon.config import BUILD_TIMES, DaemonConfig
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node.volumes import VolumeServices
 from worker.agent import Agent
 from worker.bulk.port import BulkPort
+from worker.disks.watch import DiskWatch
 from worker.executor.backend import Backend, BackendSettings
 from worker.executor.container_executor import ContainerExecutor
 from worker.executor.factory import open_backend
@@ -26,7 +27,15 @@ from worker.volumes.first_copies import FirstCopies
 def backend_of(config: DaemonConfig, state: StateDir, cluster_id: str, node_id: str) -> Backend:
     """Return a new backend of the kind that `config` names. The caller closes it."""
     settings = BackendSettings(
-        cluster_id, node_id, config.engine, state.native, state.paused, config.generic_resources, config.cgroup_parent
+        cluster_id,
+        node_id,
+        config.engine,
+        state.native,
+        state.paused,
+        state.pulls,
+        state.builds / BUILD_TIMES,
+        config.generic_resources,
+        config.cgroup_parent,
     )
     return open_backend(config.executor, settings)
 
@@ -54,6 +63,13 @@ class Execution:
             lambda task_id: agent().find_task(task_id),
             lambda: agent().has_assignments(),
         )
+        own = {
+            state.blobs: "the images that the cluster stores",
+            state.builds: "the files of builds",
+            state.raft: "the Raft log",
+            state.restic_cache: "restic's cache",
+        }
+        self.disks = DiskWatch(backend, state.path, own, lambda task_id: agent().find_task(task_id))
         self.secrets_and_configs = SecretsAndConfigs()
         self.sockets = SocketMounts(_host_sockets(config), state.sockets)
         self.proxy = Proxy(state.mounts)

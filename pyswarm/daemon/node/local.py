@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from core.errors import LEAVE_DELETES, FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
 from core.faults import describe
 from core.late_imports import import_late
+from core.linux.filesystems import Space
 from core.logs import logger
 from core.model import Role
 from identity.files import Locked
@@ -48,6 +49,8 @@ from pyswarm.daemon.node_api import (
     NotInSwarm,
     NotLocked,
     NotManager,
+    RecoveryPlan,
+    RecoveryRequest,
     RestoreRequest,
     SwarmLocked,
 )
@@ -124,6 +127,10 @@ class LocalNodeApi:
     def blocked_peers(self) -> int:
         found = self.status().data_path
         return found.blocked if found is not None else 0
+
+    @property
+    def disks(self) -> Mapping[Path, Space]:
+        return self._member.disks.spaces if self._member is not None else {}
 
     @property
     def meter(self) -> Meter | None:
@@ -239,6 +246,27 @@ class LocalNodeApi:
                 return await self._start_new_member(restore(self._config, self._state, request, file))
         except OSError as error:
             raise self._disk_failed(error) from error
+
+    async def plan_recovery(self, request: RecoveryRequest) -> RecoveryPlan:
+        await import_late("pyswarm.daemon.node.target_recovery")
+        from pyswarm.daemon.node.target_recovery import read_plan
+
+        async with self._change_lock:
+            self._check_in_no_cluster()
+            try:
+                return await read_plan(self._state, request)
+            except OSError as error:
+                raise self._disk_failed(error) from error
+
+    async def recover(self, request: RecoveryRequest) -> str:
+        await import_late("pyswarm.daemon.node.target_recovery")
+        from pyswarm.daemon.node.target_recovery import recover
+
+        request = replace(request, advertise_addr=without_alias(request.advertise_addr))
+        request = with_listen_port(request, await self.engine_info())
+        async with self._change_lock:
+            self._check_in_no_cluster()
+            return await self._start_new_member(recover(self._config, self._state, request))
 
     async def leave(self, force: bool) -> Sequence[str]:
         async with self._change_lock:

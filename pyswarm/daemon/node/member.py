@@ -91,6 +91,7 @@ class Member:
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
         self._execution = Execution(config, state, credentials, self.backend, self._networks, lambda: self._agent)
         self.images, self.volumes = self._execution.images, self._execution.volumes
+        self.disks = self._execution.disks
         engine = LocalEngine(config.executor_url)
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
@@ -129,6 +130,7 @@ class Member:
             networks=self._networks,
             data_path_addr=data_path_addr,
             errors=lambda: (*self._problems, *self._faults.messages),
+            reports=lambda: self.disks.reports,
             streams=streams,
             volumes=self.volumes,
             images=self.images,
@@ -220,7 +222,8 @@ class Member:
         problems = (report.message for report in self._networks.problems)
         networks = (*problems, *self._networks.errors, *self.attachments.warnings)
         host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._execution.sockets.warnings)
-        return (*connection, *self._faults.messages, *unserved, *networks, *host)
+        disks = (report.message for report in self.disks.reports)
+        return (*connection, *self._faults.messages, *unserved, *networks, *host, *disks)
 
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:
@@ -271,6 +274,7 @@ class Member:
             self._spawn("the repair of firewall rules and routes", self.repairs.run)
         self._spawn("the service for volumes", self.volumes.run)
         self._spawn("the service for images", self.images.run)
+        self._spawn("the check of disks", lambda: self.disks.run(self._agent.describe_again))
         self._spawn("the report of attached containers", self.attachments.run)
         self._spawn("the renewal of the certificate", self._renewer.run)
         self._spawn("the change of this node's role", self._follow_certificate)
@@ -318,7 +322,26 @@ class Member:
             self._listen.port,
             self.keychain.log_keys,
         )
-        return Manager(config, self._credentials, self._clock, bootstrap=bootstrap, downloader=self.images.downloads)
+        return Manager(
+            config,
+            self._credentials,
+            self._clock,
+            bootstrap=bootstrap,
+            downloader=self.images.downloads,
+            leader_work=self._leader_work,
+        )
+
+    def _leader_work(self, manager: Manager) -> dict[str, Part]:
+        from pyswarm.daemon.leader.backups import BackupFolders, TargetRuns
+        from pyswarm.daemon.leader.notifications import Notifications
+
+        folders = BackupFolders(self._state.cluster_backup, self._config.socket.parent, self._state.restic_cache)
+        runs = TargetRuns(manager, self.images, self.identity.node_id, folders)
+        return {
+            "the sending of messages": Notifications(manager).run,
+            "the backups of the cluster": runs.back_up,
+            "the checks of backups": runs.check,
+        }
 
     async def _follow_certificate(self) -> None:
         unsubscribe = self._credentials.subscribe(self._on_new_certificate)

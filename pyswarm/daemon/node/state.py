@@ -10,7 +10,9 @@ mounts/          the tasks' secrets and configs, in memory file systems
 files/           the tasks' files of projects, unpacked
 subpaths/        parts of volumes, mounted for tasks
 blobs/           the blobs of the cluster's images
-builds/          the pieces of build contexts, and the folder of the running build
+builds/          the pieces of build contexts, the folder of the running build, and the times of earlier ones
+pulls/           which of the engine's images pyswarm has pulled
+cluster-backup/  the files of a backup of the cluster, while it is made or restored
 execs/           the ids of commands that users of other nodes run in containers here
 hooks/           which of the tasks' post_start and pre_stop hooks have run
 paused/          the ids of containers that are paused for a backup
@@ -61,6 +63,8 @@ _OURS = (
     _SUBPATHS,
     "blobs",
     "builds",
+    "pulls",
+    "cluster-backup",
     "execs",
     "hooks",
     "paused",
@@ -116,6 +120,8 @@ class StateDir:
         self.subpaths = path / _SUBPATHS
         self.blobs = path / "blobs"
         self.builds = path / "builds"
+        self.pulls = path / "pulls"
+        self.cluster_backup = path / "cluster-backup"
         self.execs = path / "execs"
         self.hooks = path / "hooks"
         self.paused = path / "paused"

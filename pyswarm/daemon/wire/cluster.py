@@ -50,6 +50,9 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         encrypt_networks=fields.flag("EncryptNetworks"),
         release_policy=fields.text("ReleasePolicy"),
         release_history=fields.maybe_integer("ReleaseHistory"),
+        log_limit=fields.maybe_integer("LogLimit"),
+        backup=fields.text("Backup"),
+        backup_check=fields.maybe_integer("BackupCheck"),
         **_read_orchestration(fields.child("Orchestration")),
         **_read_raft(fields.child("Raft")),
     )
@@ -125,7 +128,8 @@ def show_cluster_spec(spec: ClusterSpec) -> api.ClusterSpec:
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
         **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
         **omit_zero(EncryptNetworks=spec.encrypt_networks),
-        **omit_zero(ReleasePolicy=spec.release_policy, ReleaseHistory=spec.release_history),
+        **omit_zero(ReleasePolicy=spec.release_policy, ReleaseHistory=spec.release_history, Backup=spec.backup),
+        **omit_none(LogLimit=spec.log_limit, BackupCheck=spec.backup_check),
     }
 
 

@@ -12,6 +12,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Notifier,
     Release,
     Router,
     Secret,
@@ -23,6 +24,7 @@ from core.model import (
 from manager.state.store import STORED
 from pyswarm.daemon.wire.json_types import show_time
 from pyswarm.daemon.wire.names import api_name
+from pyswarm.daemon.wire.notifiers import read_notifier_spec, show_notifier
 from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec, show_config, show_secret
 from pyswarm.daemon.wire.volumes import read_target_spec, show_target
 
@@ -117,5 +119,6 @@ _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Router, event_values=_of_router),
     WireKind(Certificate, event_values=_of_certificate),
     WireKind(Release, event_values=lambda release: {"state": release.state}),
+    WireKind(Notifier, Codec(read_notifier_spec, show_notifier), lambda notifier: {"error": notifier.error}),
 )
 SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

@@ -78,6 +78,7 @@ def show_volume(view: View, volume: Volume, now: int) -> api.Volume:
         "Placement": bindings.policy_of(view, volume.labels).value,
         "Labels": sorted_by_key(volume.labels),
         "Problems": problems.of_volume(view, volume, now),
+        **omit_zero(AwaitsRestore=volume.awaits_restore),
         "Removing": volume.removed or bool(volume.removals),
         "RemovalError": volume.removal_error,
         **omit_none(
@@ -220,4 +221,8 @@ def show_target(target: BackupTarget) -> api.BackupTarget:
     return {
         **show_meta(target.id, target.meta),
         "Spec": {"Name": spec.name, "Labels": sorted_by_key(spec.labels), "URL": spec.url, "Secret": spec.secret},
+        **omit_none(
+            ClusterBackup=_show_runs(target.cluster_backup, None, 0) if target.cluster_backup.started_at else None,
+            Check=_show_runs(target.check, None, 0) if target.check.started_at else None,
+        ),
     }

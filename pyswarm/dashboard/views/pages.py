@@ -9,7 +9,7 @@ from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, View, cell, link, views_in
-from pyswarm.dashboard.views.problems import problem_parts, problem_reads
+from pyswarm.dashboard.views.problems import problem_parts, problem_reads, risk_parts
 from pyswarm.dashboard.views.routes import route_reads, routes_page
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image, services_table
@@ -138,4 +138,4 @@ def home(context: Context) -> View:
         parts.append(services_table(context, cluster.services.values()))
     else:
         parts.append({"kind": "empty", "text": "No service runs yet. Create one:", "command": _FIRST_SERVICE})
-    return {"title": "Services", "area": "services", "parts": parts}
+    return {"title": "Services", "area": "services", "parts": [*parts, *risk_parts(context)]}

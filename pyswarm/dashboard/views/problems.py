@@ -5,18 +5,24 @@ from collections.abc import Iterable, Sequence
 from urllib.parse import urlencode
 
 from pyswarm.client.connection import ApiPath
-from pyswarm.client.texts.findings import ERROR, WARNING
+from pyswarm.client.texts.findings import ERROR, RISKS, WARNING, by_nodes
 from pyswarm.client.texts.reasons import objections
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
-from pyswarm.dashboard.views.parts import Context, Page, Tone, View, cell, link
+from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, View, cell, link, table
 from pyswarm.dashboard.views.reasons import with_command, with_commands
 
 _MAX_PROBLEMS = 20
 _TOO_OLD = (
     "This manager has an earlier version, so no problems are listed here. Update it, or use `pyswarm stack explain`."
 )
-_PAGES = {"cluster": ("Cluster", "nodes"), "image": ("Images", "images"), "path": ("Folders", "volumes")}
+_PAGES = {
+    "cluster": ("Cluster", "nodes"),
+    "notifier": ("Messages", "nodes"),
+    "backup-target": ("Backups", "volumes"),
+    "image": ("Images", "images"),
+    "path": ("Folders", "volumes"),
+}
 """The titles and pages of subjects that have no page of their own. All findings of such a type share one item."""
 
 
@@ -37,7 +43,8 @@ def findings_path(page: Page) -> ApiPath[list[api.Finding]]:
 def problem_reads(cluster: Cluster, page: Page) -> list[str]:
     """Return the paths of the calls for the page's findings, and for the nodes' objections to waiting tasks."""
     shown = (item for found in list(_by_owner(cluster, page).values())[:_MAX_PROBLEMS] for item in found)
-    explained = [explanation_of(item["Subject"]["ID"]) for item in shown if item["Code"] == "placement"]
+    explained: list[str] = [explanation_of(item["Subject"]["ID"]) for item in shown if item["Code"] == "placement"]
+    explained += [] if page.path else [RISKS]
     return [path, *explained] if (path := findings_path(page)) else []
 
 
@@ -48,6 +55,19 @@ def problem_parts(context: Context) -> list[View]:
     found = list(_by_owner(context.cluster, context.page).items())
     shown = [_show(context, *owner, findings) for owner, findings in found[:_MAX_PROBLEMS]]
     return [{"kind": "problems", "items": shown, "more": len(found) - len(shown)}] if shown else []
+
+
+def risk_parts(context: Context) -> list[View]:
+    """Return the table of `pyswarm status`: what each node's failure would cost, and the missing precautions."""
+    risks = context.cluster.response(ApiPath[list[api.Finding]](RISKS)) or ()
+    rows = [*by_nodes(risks), *(("cluster", item) for item in risks if item["Subject"]["Type"] == "cluster")]
+    rows.sort(key=lambda row: row[1]["Severity"] != WARNING)
+    columns: list[Column[tuple[str, api.Finding]]] = [
+        Column("If this fails", lambda row: cell(row[0], tone="busy" if row[1]["Severity"] == WARNING else "good")),
+        Column("Cost", lambda row: with_commands(row[1]["Message"]), is_long=True),
+        Column("Remedy", lambda row: with_command(row[1].get("Remedy", ""), row[1].get("Command", ""))),
+    ]
+    return [table(context.page, columns, rows, lambda row: f"{row[0]} {row[1]['Message']}", title="Risks")] * bool(rows)
 
 
 def _by_owner(cluster: Cluster, page: Page) -> dict[tuple[str, str], list[api.Finding]]:

@@ -38,6 +38,34 @@ groups:
         annotations:
           summary: "packets between node {{ $labels.node_name }} and other nodes are lost; see `pyswarm info` there"
 
+      - alert: SwarmDiskFull
+        expr: (swarm_agent_disk_used_ratio >= 0.85) * on (instance) group_left (node_name) instance:swarm_node:info
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the disk of {{ $labels.path }} on {{ $labels.node_name }} is {{ $value | humanizePercentage }} full; see `pyswarm status`"
+
+      - alert: SwarmClusterBackupFailed
+        expr: min by (target) (swarm_cluster_backup_failures) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the last backup of the cluster to {{ $labels.target }} has failed; see `pyswarm status`"
+
+      - alert: SwarmBackupCheckFailed
+        expr: min by (target) (swarm_backup_check_failures) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the check of the backups on {{ $labels.target }} has failed; see `pyswarm status`"
+
+      - alert: SwarmNotifierFailing
+        expr: min by (notifier) (swarm_notifier_failing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the receiver {{ $labels.notifier }} gets no messages; see `pyswarm notify ls`"
+
       - record: service:swarm_replicas:desired
         expr: min by (service_name, stack) (min_over_time(swarm_service_replicas_desired[2m]))
 

@@ -18,6 +18,7 @@ from tests.support.lab.cluster import CONFIG, PYSWARM, SLOW_HEARTBEAT, Cluster, 
 from tests.support.lab.images import build_images, load_images
 from tests.support.manual import DOCS, SHELL, Step, read_steps
 from tests.support.servers.pebble import Pebble, run_pebble
+from tests.support.servers.receivers import Receiver, web_hook
 from tests.support.system.ssh import Laptop
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
@@ -25,7 +26,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 DOMAIN = "shop.example.com"
 GUIDES = (
     *("first-application", "deploy", "settings", "ci", "scheduled-jobs", "firewalls-and-cdns", "monitoring"),
-    *("servers", "recovery", "checklist", "troubleshooting"),
+    *("unattended", "servers", "recovery", "checklist", "troubleshooting"),
 )
 # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
 CLOSED_PORT = "table ip provider { chain closed { type filter hook prerouting priority -400; udp dport 4789 drop; }; }"
@@ -40,7 +41,7 @@ services:
 class Reader:
     """Runs the guides in the folder of the shop."""
 
-    def __init__(self, cluster: Cluster, laptop: Laptop, pebble: Pebble) -> None:
+    def __init__(self, cluster: Cluster, laptop: Laptop, pebble: Pebble, hook: Receiver) -> None:
         self._cluster = cluster
         self._shop = Path(shutil.copytree(Path(__file__).with_name("shop"), laptop.folder / "shop"))
         shutil.copy("/bin/busybox", self._shop)
@@ -55,6 +56,8 @@ class Reader:
             "--acme-accept-terms": " ".join(("--acme-accept-terms", *pebble.flags)),
             "s3:https://s3.example.com": str(laptop.folder),
             "deploy@": "root@",
+            "jsons://hooks.example.com/cluster": hook.url,
+            "https://ping.example.com/cluster": hook.heartbeat_url,
         }
 
     def follow(self, guide: str) -> None:
@@ -132,7 +135,7 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
             laptop.trust(host.address, host.address, (server.folder / "key.pub").read_text())
         pebble = stack.enter_context(run_pebble(str(CONFIG.subnet[1])))
         pebble.point(DOMAIN, *(host.address for host in cluster.hosts[:3]))
-        yield Reader(cluster, laptop, pebble)
+        yield Reader(cluster, laptop, pebble, stack.enter_context(web_hook(pebble.address)))
 
 
 @pytest.mark.parametrize(

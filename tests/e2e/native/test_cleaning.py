@@ -1,4 +1,4 @@
-"""On a full disk, a node deletes the images that it can pull again, but no layer of a container."""
+"""A node may delete the images that it can pull again, but no layer of a container."""
 
 import subprocess
 from pathlib import Path
@@ -7,7 +7,6 @@ import pytest
 
 from tests.e2e.native.registry_files import layer, loopback_registry
 from tests.support.servers.registry import credentials
-from worker.executor.native.images import cleaning
 from worker.executor.native.images.podman import podman_command
 from worker.executor.native.images.store import NativeImages
 
@@ -19,7 +18,12 @@ def import_image(folder: Path, name: str) -> None:
     subprocess.run(command, input=layer(("imported", b"")), check=True)
 
 
-async def test_cleaning_keeps_used_layers_and_imported_images(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def delete_unused(images: NativeImages) -> None:
+    for item in await images.unused():
+        await images.delete(item.id)
+
+
+async def test_cleaning_keeps_used_layers_and_imported_images(tmp_path: Path):
     folder, base = tmp_path / "images", layer(("base", b""))
     earlier = NativeImages(folder)
     with loopback_registry(tmp_path) as registry:
@@ -32,12 +36,10 @@ async def test_cleaning_keeps_used_layers_and_imported_images(tmp_path: Path, mo
 
     images = NativeImages(folder)  # the next daemon
     images.hold("task", used.id)
-    monkeypatch.setattr(cleaning, "FULL", 0)
     await images.clean()
-    assert len(await images.ids()) == 3, "the images were used a moment ago"
-    monkeypatch.setattr(cleaning, "IDLE_SECONDS", 0)
-    await images.clean()
+    assert len(await images.ids()) == 3, "the images have names"
+    await delete_unused(images)
     assert {path.name for path in folder.glob("root/overlay/*/diff/*")} == {"base", "used", "imported"}
     images.release("task")
-    await images.clean()
+    await delete_unused(images)
     assert {path.name for path in folder.glob("root/overlay/*/diff/*")} == {"imported"}

@@ -1,8 +1,10 @@
 """examples/blog, unchanged and without a constraint, keeps its post."""
 
 import asyncio
+import socket
+import ssl
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -10,6 +12,7 @@ import aiohttp
 import pytest
 
 from pyswarm.tools.dev import Host
+from tests.e2e.unattended.shop import add_target, replace_hosts
 from tests.support.lab.blog import POST, Browser, has_database, write_post
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
@@ -55,9 +58,9 @@ class Blog:
         files = (word for file in (EXAMPLES / "blog/docker-compose.yml", *overrides) for word in ("-c", str(file)))
         self.cluster.host("m1").run("pyswarm", "stack", "deploy", "--detach=false", *files, "blog", timeout=600)
 
-    def check_post(self) -> None:
-        """Wait until each host that is on serves the post."""
-        for host in self.cluster.hosts:
+    def check_post(self, hosts: Sequence[Host] = ()) -> None:
+        """Wait until the hosts serve the post, by default all that are on."""
+        for host in hosts or self.cluster.hosts:
             if host.pid is not None:
                 wait_for(f"{host.name} serves the post", lambda h=host: POST in asyncio.run(self._read(h)), TIMEOUT)
 
@@ -144,3 +147,37 @@ def loss_of_the_node(blog: Blog, home: str, folder: Path) -> None:
         cluster.pyswarm(manager, "volume", "restore", "--node-is-off", VOLUME)
     blog.check_post()
     assert volumes(cluster, manager)[VOLUME]["Hostname"] == node_of(cluster, SERVICE, manager) != home
+
+
+def test_blog_is_back_with_its_post_and_its_certificate_after_all_hosts_are_deleted(cluster: Cluster, tmp_path: Path):
+    blog, target = Blog(cluster), tmp_path / "offsite"
+    credentials = add_target(cluster, target)
+    cluster.pyswarm("m1", "node", "update", "--label-add", "zone=b", "m2")
+    cluster.pyswarm("m1", "volume", "update", "--backup", "offsite every=1h", VOLUME)
+    cluster.pyswarm("m1", "update", "--backup", "offsite every=1h")
+    for command in (("volume", "backup", VOLUME), ("backup",), ("volume", "target", "check", "offsite")):
+        cluster.pyswarm("m1", *command)
+    certificate = served_certificate(cluster.host("m1"))
+
+    replace_hosts(cluster)
+    load_images(cluster, {host.name: IMAGES for host in cluster.hosts})  # in place of a registry
+    recover = ("recover", "--yes", "--advertise-addr", "eth0", "--credentials", str(credentials), str(target))
+    print(cluster.host("m1").run("pyswarm", *recover, timeout=600).stdout.decode())
+    blog.check_post(cluster.hosts[:1])
+    assert served_certificate(cluster.host("m1")) == certificate
+
+    for name in ("m2", "m3"):
+        cluster.join(name, "manager")
+    assert {name: node["Spec"]["Labels"] for name, node in cluster.nodes().items()} == {
+        "m1": {},
+        "m2": {"zone": "b"},
+        "m3": {},
+    }
+    blog.check_post()
+
+
+def served_certificate(host: Host) -> bytes:
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with context.wrap_socket(socket.create_connection((host.address, 443)), server_hostname="blog.test") as connection:
+        return connection.getpeercert(binary_form=True)

@@ -99,7 +99,13 @@ def _translate_pids(containers: Containers) -> None:
 
 
 async def _run_cases(kind: str, folder: Path, cgroup: str, url: str, with_cases: bool, seeds: list[str]) -> None:
-    settings = BackendSettings("cluster-1", "node-1", url, folder / "native", folder / "paused", cgroup_parent=cgroup)
+    settings = BackendSettings(
+        "cluster-1",
+        "node-1",
+        url,
+        *(folder / name for name in ("native", "paused", "pulls", "builds")),
+        cgroup_parent=cgroup,
+    )
     database, secrets = MemoryDatabase(), SecretsAndConfigs()
     secrets.replace([cases.SECRET])
 

@@ -55,8 +55,13 @@ def make_task(
     )
 
 
+_NO_FOLDER = Path("/dev/null/records")
+
+
 def docker_backend(url: str, cluster_id: str = "cluster-1", pause_records: Path = Path("/nowhere")) -> DockerBackend:
-    return DockerBackend(BackendSettings(cluster_id, "node-1", url, Path("/nowhere"), pause_records))
+    return DockerBackend(
+        BackendSettings(cluster_id, "node-1", url, Path("/nowhere"), pause_records, _NO_FOLDER, _NO_FOLDER)
+    )
 
 
 class Node:

@@ -106,9 +106,12 @@ class DebianMachine:
 
     def shut_down(self) -> None:
         """Let systemd stop all services, and wait until the machine is off."""
-        assert self._outer is not None
         self.run("systemctl", "poweroff", check=False)  # the command ends with the machine
-        self._outer.wait()
+        self.wait_until_off()
+
+    def wait_until_off(self) -> None:
+        assert self._outer is not None
+        self._outer.wait(600)
         self.poweroff()
 
     def poweroff(self) -> None:

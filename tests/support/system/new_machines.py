@@ -67,6 +67,11 @@ class Machines:
     def reboot(self, name: str) -> None:
         """Shut the machine down, and boot it with a new network namespace."""
         self.all[name].shut_down()
+        self.boot_after_shutdown(name)
+
+    def boot_after_shutdown(self, name: str) -> None:
+        """Wait until the machine has shut itself down for a reboot, and boot it."""
+        self.all[name].wait_until_off()
         self.all[name].boot(self.switch.attach(name, self.addresses[name]))
 
     def _provide_packages(self, disk: Path, apt: Sequence[str], offers: Sequence[str]) -> None:

@@ -28,7 +28,7 @@ class DockerBackend:
         self._engine = engine = Engine(settings.url)
         self.containers = DockerContainers(engine, settings.cluster_id, settings.node_id)
         self.execs = DockerExecs(engine)
-        self.images = DockerImages(engine)
+        self.images = DockerImages(engine, settings.pull_records, settings.build_records)
         self.layers = DockerLayers(engine)
         self.volumes = DockerVolumes(engine)
         self.pauses = DockerPauses(engine, settings.pause_records)

@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.model import (
     BindOptions,
     ContainerSpec,
+    LogDriver,
     Mount,
     MountType,
     PortConfig,
@@ -25,6 +26,7 @@ from core.model import (
     TmpfsOptions,
     VolumeOptions,
 )
+from core.settings.log_limit import with_limit
 from core.settings.one_offs import first_size, is_one_off
 from worker.executor.docker.health import health_config
 from worker.executor.docker.run_options import UNCONFINED_PATHS, host_options
@@ -101,6 +103,14 @@ def endpoint_config(attachment: Attachment) -> dict[str, Any]:
     options = {"DriverOpts": dict(attachment.driver_options)} if attachment.driver_options else {}
     priority = {"GwPriority": -1} if attachment.internal else {}  # engines before version 28 ignore it
     return {"IPAMConfig": addresses, "MacAddress": attachment.mac, **options, **priority}
+
+
+def limited_log_config(own: Mapping[str, Any], default: Mapping[str, Any], limit: int) -> dict[str, Any]:
+    """Return a container's LogConfig with the cluster's limit. `default` is the engine's, and `own` may be empty."""
+    name = own.get("Type") or default["Type"]
+    inherited = default.get("Config") if name == default["Type"] else None
+    driver = with_limit(LogDriver(name, {**(inherited or {}), **own.get("Config", {})}), limit)
+    return {"Type": driver.name, "Config": dict(driver.options)}
 
 
 def ignored_options(config: dict[str, Any], warnings: Iterable[str]) -> str:

@@ -1,9 +1,10 @@
 """Creates, starts, stops and reads the containers of tasks. Implements `worker.executor.containers.Containers`."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from http import HTTPStatus
+from pathlib import Path
 
 from core.errors import FailedPrecondition
 from core.logs import logger
@@ -27,6 +28,7 @@ from worker.executor.docker.config import (
     container_config,
     endpoint_config,
     ignored_options,
+    limited_log_config,
     mount_config,
     published_ports,
 )
@@ -72,6 +74,9 @@ class DockerContainers(ContainerTable):
                 config["Healthcheck"] = with_start_period(check, of_image, period, version) or None
         files = (mount_config(mount, version) for mount in new.files)
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *files]
+        if task.log_limit:
+            own, default = config["HostConfig"].get("LogConfig", {}), await self._engine.default_log_config()
+            config["HostConfig"]["LogConfig"] = limited_log_config(own, default, task.log_limit)
         if new.main is not None:
             config = sidecars.joined(config, new, await self._engine.inspect(new.main.container.id))
         try:
@@ -163,6 +168,10 @@ class DockerContainers(ContainerTable):
         ):
             async for batch in entries:
                 yield batch
+
+    async def log_folders(self) -> Mapping[str, Path]:
+        folder = Path((await self._engine.info())["DockerRootDir"], "containers")
+        return {task_id: folder / container.id for task_id, container in self._by_task.items()}
 
     async def _start_created(self, container: Container, attachments: Sequence[Attachment]) -> None:
         try:

@@ -7,7 +7,7 @@ import shutil
 import signal
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
@@ -226,6 +226,9 @@ class NativeContainers:
 
     def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[Sequence[LogEntry], None]:
         return logs.read(_own(container), options)
+
+    async def log_folders(self) -> Mapping[str, Path]:
+        return {container.task.id: container.folder.path for container in self.all()}
 
     def _container(self, record: Record) -> NativeContainer:
         folder = TaskFolder(self._folder / record.task.id)

@@ -12,10 +12,12 @@ from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unava
 from core.logs import logger
 from core.model import Image
 from manager.state.backup import BlobData
-from pyswarm.common.http import json_response
+from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.image_push import BlobsMissing, make_local
 from pyswarm.daemon.http.request import NODE, control, flag
+from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NodeApi, RestoreRequest
+from pyswarm.daemon.wire.recovery import read_recovery, show_plan
 
 HEADER = "X-Pyswarm-Passphrase"
 """Header with the passphrase: UTF-8, in base64."""
@@ -86,6 +88,28 @@ async def restore(request: web.Request) -> web.Response:
         passphrase=_passphrase(request),
     )
     return json_response(await request.app[NODE].restore(wanted, _body(request)))
+
+
+async def plan_recovery(request: web.Request) -> web.Response:
+    """Return what a recovery from the backup target with this `URL` would restore, and how old that is.
+
+    `Credentials` has the lines of the target's secret. `Snapshot` selects an older backup of the cluster.
+    """
+    return json_response(show_plan(await request.app[NODE].plan_recovery(read_recovery(await read_body(request)))))
+
+
+async def recover(request: web.Request) -> web.Response:
+    """Start a cluster from its backup on a backup target, and return the node's id. The volumes are restored later.
+
+    The body is that of the plan, with `Trial`, `WithoutVolumes`, `ListenAddr` and `AdvertiseAddr`.
+    """
+    return json_response(await request.app[NODE].recover(read_recovery(await read_body(request))))
+
+
+async def request_run(request: web.Request) -> web.Response:
+    """Let the leader back the cluster up to a target, or check all of its data. The target shows the result."""
+    await control(request).request_run(request.match_info["ref"], is_check=request.path.endswith("/check"))
+    return done(204)
 
 
 async def _body(request: web.Request) -> AsyncIterator[bytes]:

@@ -1,28 +1,18 @@
 """pyswarm's own calls that say what is wrong with the cluster, a service or a task."""
 
-import asyncio
-from collections.abc import Sequence
-from dataclasses import replace
-
 from aiohttp import web
 
-from core.model import Service
-from manager.control import ControlApi
 from manager.control.filters import finding_filter
-from manager.diagnosis import Code, Finding, RouteCheck, ServiceStatus
-from manager.diagnosis.cluster import completed, merged, of_managers
+from manager.diagnosis import Finding
+from manager.diagnosis.cluster import merged
 from pyswarm.common import api
 from pyswarm.common.http import json_response
-from pyswarm.daemon.api.autoscale_status import autoscaling_of
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
-from pyswarm.daemon.api.route_status import routing_of
+from pyswarm.daemon.findings import autoscaling_of, findings_of, routing_of
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
 from pyswarm.daemon.http.response import list_response
 from pyswarm.daemon.wire.explanation import show_explanation, show_finding, show_findings, show_status
-
-_SERVICES_PER_STEP = 100
-_OF_NODES = (Code.HOST, Code.DAEMON)
 
 
 async def list_findings(request: web.Request) -> web.StreamResponse:
@@ -35,29 +25,20 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
     cluster, wanted = control(request), filters(request)
     matches = finding_filter(wanted)
     of_services = {key: values for key in ("service", "stack") if (values := wanted.get(key))}
-    statuses = await cluster.service_statuses(of_services)
-    names, found = {service.spec.name for service, _ in statuses}, await cluster.object_findings()
-    if of_services:
-        found = [item for item in found if not names.isdisjoint(item.services)]
-    else:
-        found = [*found, *of_managers(await cluster.list_nodes({"role": ["manager"]}))]
-    # In the whole list, the nodes have these findings themselves.
-    own = [item for item in await _of_services(cluster, statuses) if of_services or item.code not in _OF_NODES]
+    found, own = await findings_of(cluster, of_services)
     inspected = await with_diagnostics(own, cluster, request.app[NODE].streams())
     return await list_response(request, list(filter(matches, merged([*found, *inspected]))), show_finding)
 
 
-async def _of_services(cluster: ControlApi, statuses: Sequence[tuple[Service, ServiceStatus]]) -> list[Finding]:
-    services, found = [service for service, _ in statuses], list[Finding]()
-    routing, autoscaling = await routing_of(cluster, services), await autoscaling_of(cluster, services)
-    view, now = await cluster.read_state()
-    for start in range(0, len(statuses), _SERVICES_PER_STEP):
-        await asyncio.sleep(0)
-        routes = RouteCheck(view, routing, now)
-        for service, status in statuses[start : start + _SERVICES_PER_STEP]:
-            own = completed(service, status.findings, routes, autoscaling, now)
-            found += (replace(item, services=(service.spec.name,)) for item in own)
-    return found
+async def list_risks(request: web.Request) -> web.StreamResponse:
+    """Return what the failure of each node would cost, and which precautions the cluster lacks.
+
+    They have the form of `GET /pyswarm/findings`. The `Subject` is the node or the cluster. A warning is a gap that its
+    `Command` closes.
+    """
+    cluster = control(request)
+    found = await cluster.risks(await cluster.list_nodes({"role": ["manager"]}))
+    return await list_response(request, merged(found), show_finding)
 
 
 async def list_statuses(request: web.Request) -> web.StreamResponse:

@@ -9,6 +9,7 @@ from core.docker.log_frames import SYSTEM, error_text, framed
 from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.logs import logger
 from core.model import LogLine, LogOptions, Task
+from core.model.logs import matching
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, flag, moment
 from pyswarm.daemon.wire.logs import log_data, unframed
@@ -18,6 +19,7 @@ log = logger("pyswarm.engineapi")
 _FRAMES = "application/vnd.docker.multiplexed-stream"
 _RAW = "application/vnd.docker.raw-stream"
 _MAX_TAIL = 2**31 - 1
+_MOST_TEXTS = 20
 
 
 async def service_logs(request: web.Request) -> web.StreamResponse:
@@ -29,7 +31,8 @@ async def service_logs(request: web.Request) -> web.StreamResponse:
 async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
     """Send the logs of all services that match `filters`, sorted by time.
 
-    The other parameters and the format are those of Docker's service logs. Each line has a frame.
+    The other parameters and the format are those of Docker's service logs. Each line has a frame. Like these,
+    the route also takes `grep`, with one text in each line, and then sends only the lines that contain one of them.
     """
     cluster, options = control(request), read_log_options(request)
     service_ids = [service.id for service, _ in await rpc(cluster.list_services(filters(request)))]
@@ -52,6 +55,7 @@ async def stream_log(
     The headers are sent at once, so that clients do not wait for the first line.
     """
     timestamps, details = flag(request, "timestamps"), flag(request, "details")
+    grep = _read_grep(request)
     kind, pack = (_RAW, unframed) if is_raw else (_FRAMES, framed)
     response = web.StreamResponse(headers={"Content-Type": kind})
     await response.prepare(request)
@@ -59,7 +63,8 @@ async def stream_log(
         try:
             async with aclosing(batches):
                 async for lines in batches:
-                    await response.write(log_data(lines, pack, timestamps=timestamps, details=details))
+                    found = matching(lines, grep)  # nodes and leaders of earlier versions send all lines
+                    await response.write(log_data(found, pack, timestamps=timestamps, details=details))
         except PyswarmError as error:
             await response.write(pack(SYSTEM, error_text(error.message)))
         await response.write_eof()
@@ -81,7 +86,15 @@ def read_log_options(request: web.Request) -> LogOptions:
         since=moment(request, "since") or 0,
         tail=_read_tail(request.query.get("tail", "")),
         details=flag(request, "details"),
+        grep=_read_grep(request),
     )
+
+
+def _read_grep(request: web.Request) -> tuple[str, ...]:
+    texts = tuple(filter(None, request.query.get("grep", "").split("\n")))
+    if len(texts) > _MOST_TEXTS:
+        raise InvalidArgument(f"too many texts to search for: give at most {_MOST_TEXTS}")
+    return texts
 
 
 def _read_tail(text: str) -> int:

@@ -26,7 +26,7 @@ from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.services import warnings_about
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
-from pyswarm.daemon.api.route_status import routing_of
+from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import NODE, control, flag, new_request_id

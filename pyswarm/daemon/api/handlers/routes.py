@@ -20,7 +20,7 @@ from manager.state.store import View
 from pyswarm.common import api
 from pyswarm.common.http import read_body
 from pyswarm.common.json_objects import omit_zero
-from pyswarm.daemon.api.route_status import routing_of
+from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.request import control, filters
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.explanation import show_findings

@@ -8,9 +8,8 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from core.logs import logger
 from pyswarm.common.http import JSON, as_json, json_response
-from pyswarm.daemon.api.autoscale_status import autoscaling_of
-from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.api.usage import ClusterUsage
+from pyswarm.daemon.findings import autoscaling_of, routing_of
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
 from pyswarm.daemon.wire.autoscale import show_status

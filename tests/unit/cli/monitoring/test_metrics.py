@@ -109,6 +109,17 @@ SERIES = {
     'swarm_agent_connected{instance="old:9377"}': "1x10 0x60",
     'swarm_agent_blocked_peers{instance="10.0.0.2:9377"}': "0x10 2x60",
     'swarm_agent_blocked_peers{instance="old:9377"}': "0x70",
+    'swarm_agent_disk_used_ratio{path="/",instance="10.0.0.2:9377"}': "0.5x10 0.9x60",
+    'swarm_agent_disk_used_ratio{path="/data",instance="10.0.0.2:9377"}': "0.8x70",
+    **{
+        f'swarm_{metric}{{{label}="{name}",instance="m2"}}': values
+        for metric, label in (
+            ("cluster_backup_failures", "target"),
+            ("backup_check_failures", "target"),
+            ("notifier_failing", "notifier"),
+        )
+        for name, values in (("fine", "0x70"), ("bad", "0x10 1x60"))
+    },
     'machine_memory_bytes{instance="10.0.0.2:9377"}': "100x70",
     'container_memory_working_set_bytes{id="/",instance="10.0.0.2:9377"}': "92x70",
     'container_memory_working_set_bytes{name="full",instance="10.0.0.2:9377"}': "95x70",
@@ -149,6 +160,12 @@ WEB, EXPLAIN = {"service_name": "blog_web", "stack": "blog"}, "`pyswarm service 
 DISCONNECTED = "has no connection to a manager; see `pyswarm info` there"
 DUMP, WHY = WEB | {"service_name": "blog_dump"}, "`pyswarm service explain blog_dump`"
 LASTING = {
+    "SwarmDiskFull": {"the disk of / on w2 is 90% full; see `pyswarm status`": W2 | {"path": "/"}},
+    "SwarmClusterBackupFailed": {
+        "the last backup of the cluster to bad has failed; see `pyswarm status`": {"target": "bad"}
+    },
+    "SwarmBackupCheckFailed": {"the check of the backups on bad has failed; see `pyswarm status`": {"target": "bad"}},
+    "SwarmNotifierFailing": {"the receiver bad gets no messages; see `pyswarm notify ls`": {"notifier": "bad"}},
     "SwarmReleaseFailed": {
         "the last release of blog has the state reverted; `pyswarm stack releases blog` shows why": {
             "stack": "blog",

@@ -40,7 +40,7 @@ def observed(**more: Any) -> Any:
     """Return a connected worker without tasks, but with the attributes `more`."""
     return SimpleNamespace(
         **{"manager": None, "connected": True, "early_ends": {}, "repairs": {}, "meter": None}
-        | {"blocked_peers": 0, **more}
+        | {"blocked_peers": 0, "disks": {}, **more}
     )
 
 

@@ -241,3 +241,12 @@ def test_removal_of_a_down_node_deletes_tasks_of_removed_services() -> None:
     cluster.write(lambda tx: tx.delete(Node, "node-0"))
     cluster.settle()
     assert not cluster.tasks(service.id)
+
+
+def test_first_failure_of_a_crash_loop_stays_within_the_history_limit() -> None:
+    cluster = SmallCluster(nodes=1)
+    service = cluster.create(spec(1, restart=RestartPolicy(delay=0)))
+    (first,) = cluster.live(service.id)
+    for _ in range(12):
+        fail_slot(cluster, service.id, 1)
+    assert (len(cluster.tasks(service.id)), cluster.task(first.id).status.state) == (5, TaskState.FAILED)

@@ -57,7 +57,7 @@ class ImageNode:
         self.folder = relays.path(number).with_name("blobs")
         port = BulkPort(credentials, relays.path(number), relays.relay_port)
         self._engine = Engine("unix:///none")
-        images = DockerImages(self._engine)
+        images = DockerImages(self._engine, self.folder.with_name("pulls"), self.folder.with_name("builds"))
         layers = SyncedLayers(self.folder.with_name("layers.json"), PodmanLayers(Podman(self.folder / "none")))
         self.service = ImageService(self.folder, images, layers, credentials, port, lambda: self.is_connected)
         self.store = self.service.store

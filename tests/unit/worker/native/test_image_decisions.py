@@ -1,11 +1,10 @@
-"""The native executor's names, credentials and platforms of images, and its choice of images to delete."""
+"""The native executor's names, credentials and platforms of images."""
 
 import base64
 import json
 
 import pytest
 
-from worker.executor.native.images.cleaning import IDLE_SECONDS, Unused, next_to_delete
 from worker.executor.native.images.names import auth_file, full_name, has_platform, is_on_loopback
 from worker.task_errors import TaskError
 
@@ -76,11 +75,3 @@ def test_platform_may_lack_its_last_parts() -> None:
         assert has_platform("linux/arm64", wanted), wanted
     for wanted in ("windows", "amd64", "linux/arm", "linux/arm64/v9"):
         assert not has_platform("linux/arm64", wanted), wanted
-
-
-def test_images_with_a_name_are_deleted_only_from_a_full_disk_and_the_longest_unused_first() -> None:
-    images = [Unused(20, "new", True), Unused(10, "old", True)]
-    assert next_to_delete(images, 0.8, 10**6) is None
-    assert next_to_delete(images, 0.9, 10**6) == "old"
-    assert next_to_delete(images, 0.9, 9 + IDLE_SECONDS) is None
-    assert next_to_delete([*images, Unused(30, "nameless", False)], 0.1, 30) == "nameless"

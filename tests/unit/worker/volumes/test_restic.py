@@ -68,18 +68,36 @@ async def test_retention_covers_all_paths_but_only_one_tag(repository, tmp_path)
     other = await back_up(repository, tmp_path / "w1", tag="earlier")
     await back_up(repository, tmp_path / "w1", at=AT + SECOND)
     newest = await back_up(repository, tmp_path / "w2", at=AT + 2 * SECOND)
-    await repository.forget("a", {"last": 1})
+    assert await repository.apply_retention("a", {}) == ""
+    assert len(await repository.snapshots()) == 3
+    assert await repository.apply_retention("a", {"last": 1}) == ""
     assert [snapshot.id for snapshot in await repository.snapshots()] == [other, newest]
 
 
 @pytest.mark.programs("restic")
 async def test_lock_of_a_killed_process_is_removed_but_not_that_of_a_running_one(repository, tmp_path):
+    for number in range(2):
+        await back_up(repository, tmp_path / str(number), at=AT + number * SECOND)
     with start_restic(tmp_path / "repository", "backup", "--stdin", stdin=PIPE) as other:
         await eventually("a lock", lambda: list((tmp_path / "repository/locks").glob("?" * 64)))
-        with pytest.raises(VolumeError, match="another restic process has locked"):
-            await repository.forget("a", {"last": 1})
+        assert await repository.apply_retention("a", {"last": 1}) == ""
+        assert len(await repository.snapshots()) == 2
         other.kill()
-    await repository.forget("a", {"last": 1})
+    await repository.apply_retention("a", {"last": 1})
+    assert len(await repository.snapshots()) == 1
+
+
+@pytest.mark.programs("restic")
+async def test_check_finds_damaged_data_and_writes_nothing(repository, tmp_path):
+    await back_up(repository, tmp_path)
+    locks_changed_at = (tmp_path / "repository/locks").stat().st_mtime_ns
+    await repository.check("1/1")
+    for pack in (tmp_path / "repository/data").glob("*/*"):
+        pack.chmod(0o600)
+        pack.write_bytes(bytes(8) + pack.read_bytes()[8:])
+    with pytest.raises(VolumeError, match="it has errors"):
+        await repository.check("1/1")
+    assert (tmp_path / "repository/locks").stat().st_mtime_ns == locks_changed_at
 
 
 @pytest.mark.programs("restic")

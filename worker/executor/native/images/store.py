@@ -2,8 +2,6 @@
 
 import asyncio
 import os
-import shutil
-import time
 from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -14,11 +12,10 @@ from core.logs import logger
 from worker.executor.containers import NoImage
 from worker.executor.native.images import registries, tools
 from worker.executor.native.images.catalog import Catalog, Entry, Image
-from worker.executor.native.images.cleaning import Unused, next_to_delete
 from worker.executor.native.images.layers import PodmanLayers
 from worker.executor.native.images.names import full_name, has_platform
 from worker.executor.native.images.podman import Podman
-from worker.images.local import LocalImage
+from worker.images.local import LocalImage, Unused
 from worker.task_errors import TaskError
 
 CLEANING_SECONDS = 300.0
@@ -67,7 +64,7 @@ class NativeImages:
         return await self._catalog.entries()
 
     async def keep_clean(self) -> None:
-        """Delete unused images, until cancelled. Call `hold` for all existing containers first."""
+        """Delete images that have lost their names, until cancelled. Call `hold` for all existing containers first."""
         while True:
             self._may_have_garbage.clear()
             try:
@@ -79,16 +76,9 @@ class NativeImages:
                     await self._may_have_garbage.wait()
 
     async def clean(self) -> None:
-        """Delete the images that `next_to_delete` chooses. Stop if a pull runs."""
-        while True:
-            async with self._deleting:
-                entries = await self._catalog.entries()
-                with tools.tool_errors():
-                    if self._pulls or (image_id := self._garbage(entries)) is None:
-                        return
-                    log.info("deleting an unused image", image=image_id)
-                    await self._catalog.delete(image_id)
-                    (self._pulled / image_id).unlink()
+        """Delete the unused images that have no name."""
+        for item in await self.unused():
+            await self.delete(item.id, if_nameless=True)
 
     # The methods of `LocalImages`
 
@@ -144,6 +134,24 @@ class NativeImages:
         await self._podman.run("untag", entry.id, name)
         self._may_have_garbage.set()
 
+    async def unused(self) -> Collection[Unused]:
+        entries, found, in_use = await self._catalog.entries(), [], set(self._users.values())
+        for entry in entries:
+            if entry.id not in in_use:
+                with tools.tool_errors(), suppress(FileNotFoundError):
+                    found.append(Unused((self._pulled / entry.id).stat().st_mtime, entry.id))
+        return found
+
+    async def delete(self, unused_id: str, if_nameless: bool = False) -> None:
+        """Do nothing while a pull runs."""
+        async with self._deleting:
+            entry = await self._catalog.entry(unused_id)
+            if entry is None or self._pulls or unused_id in self._users.values() or (if_nameless and entry.names):
+                return
+            with tools.tool_errors():
+                await self._catalog.delete(unused_id)
+                (self._pulled / unused_id).unlink()
+
     @asynccontextmanager
     async def save(self, image: str) -> AsyncIterator[AsyncIterator[bytes]]:
         found = await self._existing(image)
@@ -158,12 +166,3 @@ class NativeImages:
         if (found := await self._catalog.image(image)) is None:
             raise NoImage(f"image {image} is not on this node")
         return found
-
-    def _garbage(self, entries: Collection[Entry]) -> str | None:
-        unused, in_use = [], set(self._users.values())
-        for entry in entries:
-            if entry.id not in in_use:
-                with suppress(FileNotFoundError):
-                    unused.append(Unused((self._pulled / entry.id).stat().st_mtime, entry.id, bool(entry.names)))
-        disk = shutil.disk_usage(self._podman.root)
-        return next_to_delete(unused, disk.used / max(1, disk.used + disk.free), time.time())

@@ -4,12 +4,12 @@ from typing import NamedTuple
 
 from core.errors import InvalidArgument
 from core.model import LogDriver, Task
+from core.settings.log_limit import UNROTATED_DRIVER, with_limit
 from core.units import parse_size
 from worker.executor.native.folder import TaskFolder
 from worker.task_errors import TaskError
 
 NO_LOGS = "none"
-_DEFAULT_DRIVER = "json-file"
 
 
 class Limits(NamedTuple):
@@ -24,12 +24,12 @@ _ROTATED = Limits(20 << 20, 5)
 
 def driver_of(task: Task) -> LogDriver:
     given = task.spec.log_driver or task.log_driver or LogDriver()
-    return LogDriver(given.name or _DEFAULT_DRIVER, given.options)
+    return with_limit(LogDriver(given.name or UNROTATED_DRIVER, given.options), task.log_limit)
 
 
 def limits_of(driver: LogDriver) -> Limits:
     """Raises TaskError for an invalid option."""
-    size, files = _UNLIMITED if driver.name in (_DEFAULT_DRIVER, NO_LOGS) else _ROTATED
+    size, files = _UNLIMITED if driver.name in (UNROTATED_DRIVER, NO_LOGS) else _ROTATED
     if (text := driver.options.get("max-size")) is not None:
         try:
             size = parse_size(text)

@@ -1,0 +1,209 @@
+"""Says what the failure of each node would cost, and which precautions the cluster lacks.
+
+A warning is a gap that its command closes. A note is a cost that remains, or says that there is none.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from core.docker.images import engine_name, reference_of
+from core.ids import IdSource
+from core.model import BackupTarget, Node, NodeState, Notifier, Reachability, Service, Task, TaskState, Volume
+from core.settings.routes import is_router
+from core.settings.volumes import BackupState
+from core.versions import FORMER_HEARTBEAT
+from core.words import shortened
+from manager.diagnosis.nodes import subject_of_node
+from manager.diagnosis.placement import main_reason
+from manager.diagnosis.rehearsal import Rehearsal
+from manager.images.usage import last_copies_on
+from manager.queries.bindings import policy_of
+from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
+from manager.queries.nodes import hostname_of
+from manager.queries.sidecars import is_sidecar, tasks_beside
+from manager.queries.tasks import is_live, is_running
+from manager.state.store import Transaction, View
+from manager.storage.paths.advice import folders_on
+from manager.storage.targets import cluster_plan
+from manager.storage.volumes.advice import age_of, standby_copies
+from manager.storage.volumes.homes import backup_state
+from manager.storage.volumes.problems import homed_on
+
+MOST_TASKS = 10_000
+"""Limits the work. Each examined node counts as its tasks, plus `_NODE_COST`."""
+_NODE_COST = 20
+_LONGEST_LIST = 200
+"""In bytes."""
+_ADD_NODE = "pyswarm node add root@HOST"
+_NO_TARGET = Remedy("create a backup target first", "pyswarm volume target create --secret SECRET offsite URL")
+
+
+def risks_of(tx: Transaction, managers: Sequence[Node], ids: IdSource, now: int) -> Iterator[Finding]:
+    """Yield the risks. `tx` is a copy of the store. `managers` have the reachability that the leader sees."""
+    yield from about(CLUSTER, _precautions(tx, now))
+    voters = {node.id: node.manager.reachability is Reachability.REACHABLE for node in managers if node.manager}
+    nodes = [node for node in tx.nodes() if node.status.state is not NodeState.DOWN]
+    nodes.sort(key=lambda node: (node.id not in voters, not homed_on(tx, node.id), hostname_of(node)))
+    rehearsal, budget = Rehearsal(tx, ids, now), MOST_TASKS
+    for number, node in enumerate(nodes):
+        if budget <= 0:
+            message = f"only {number} of {len(nodes)} nodes were examined: first the managers, then those with data"
+            yield Finding(Code.NODE, Severity.NOTE, message, subject=CLUSTER)
+            return
+        lost = _serving_tasks(tx, node)
+        budget -= _NODE_COST + sum(map(len, lost.values()))
+        quorum = _quorum(voters, node.id)
+        found = [quorum, *_data(tx, node, now)]
+        with rehearsal.without(node, has_quorum=not quorum.is_problem):
+            costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum))]
+        yield from about(subject_of_node(node), [*_joined(costs), *found])
+
+
+def _precautions(view: View, now: int) -> Iterator[Finding]:
+    kinds = {notifier.spec.is_heartbeat for notifier in view.all(Notifier)}
+    if False not in kinds:
+        yield _gap(
+            Code.NOTIFIER, "nobody gets a message about a problem", "add a receiver", "pyswarm notify add NAME -"
+        )
+    if True not in kinds:
+        command = "pyswarm notify add --heartbeat NAME -"
+        yield _gap(Code.NOTIFIER, "nobody notices if the whole cluster is down", "add a heartbeat", command)
+    if (planned := cluster_plan(view)) is None:
+        yield _gap(Code.BACKUP, "the cluster does not back itself up", *_backups(view, "pyswarm update"))
+    elif host := planned[0].cluster_backup.hostname:
+        remedy = "use a target on another machine, such as S3 or SFTP"
+        yield _gap(Code.BACKUP, f"the cluster's own backup is on {host} itself", remedy, _NO_TARGET.command)
+    elif at := planned[0].cluster_backup.data_at:
+        yield Finding(Code.BACKUP, Severity.NOTE, f"the cluster's own backup is {age_of(now - at)} old")
+    if view.cluster is not None and FORMER_HEARTBEAT in view.cluster.spec.labels:
+        message = "an upgrade has not ended, so a failed node is noticed late"
+        yield _gap(Code.VERSIONS, message, "if it was interrupted, repeat it", "pyswarm node upgrade")
+    if view.cluster is not None and view.cluster.spec.log_limit is None:
+        yield _gap(
+            Code.LOG_LIMIT, "logs can fill the disks", "limit those of new tasks", "pyswarm update --log-limit 50m"
+        )
+
+
+def _backups(view: View, command: str, name: str = "") -> Remedy:
+    """Return how to schedule backups with `command`."""
+    target = min((target.spec.name for target in view.all(BackupTarget)), default="")
+    plan = f"{command} --backup '{target} every=1h keep=24h,7d,4w' {name}".strip()
+    return Remedy("schedule backups", plan) if target else _NO_TARGET
+
+
+def _quorum(voters: dict[str, bool], node_id: str) -> Finding:
+    if sum(is_reachable for key, is_reachable in voters.items() if key != node_id) > len(voters) // 2:
+        return Finding(Code.QUORUM, Severity.NOTE, "the quorum holds")
+    remedy = Remedy("keep three managers", "pyswarm node add --role manager root@HOST")
+    if len(voters) > 2:
+        remedy = Remedy("start or replace the managers that cannot be reached", "pyswarm node ls --filter role=manager")
+    return _gap(Code.QUORUM, "the quorum is lost: no task is replaced, and nothing can be changed", *remedy)
+
+
+def _data(view: View, node: Node, now: int) -> Iterator[Finding]:
+    for volume in sorted(homed_on(view, node.id), key=lambda volume: volume.spec.name):
+        name, (at, kind) = volume.spec.name, _newest_copy(view, volume)
+        if not policy_of(view, volume.labels).waits:
+            command = f"pyswarm volume update --placement pin {name}"
+            yield _gap(Code.DATA_LOSS, f"tasks start without the data of volume {name}", "let them wait", command)
+        if at:
+            yield Finding(Code.DATA_LOSS, Severity.NOTE, f"volume {name} has a {kind} that is {age_of(now - at)} old")
+        else:
+            yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_backups(view, "pyswarm volume update", name))
+    for folder in folders_on(view, node.id):
+        remedy = "keep its data in a named volume, which can have backups. To see its services"
+        yield _gap(Code.DATA_LOSS, f"the folder {folder} has no copy", remedy, "pyswarm path ls")
+    images = sorted(engine_name(reference_of(image.spec)) for image in last_copies_on(view, node.id))
+    if images and cluster_plan(view) is None:
+        yield _gap(Code.DATA_LOSS, f"these images have no copy: {_listed(images)}", "add a node", _ADD_NODE)
+
+
+def _newest_copy(view: View, volume: Volume) -> tuple[int, str]:
+    """Return the time and the kind of the newest copy that can be used without the home. The time is 0 for none."""
+    standbys = standby_copies(view, volume.spec.name)
+    copies = [(copy.at, "standby copy") for node, copy in standbys if node.status.state is not NodeState.DOWN]
+    if volume.snapshots and volume.backup.data_at:
+        is_unread = backup_state(volume) is BackupState.UNREADABLE
+        copies.append((volume.backup_check.read_at if is_unread else volume.backup.data_at, "backup"))
+    return max(copies, default=(0, ""))
+
+
+def _serving_tasks(view: View, node: Node) -> dict[str, list[Task]]:
+    """Return the node's running tasks by the id of their service, without jobs and sidecars."""
+    found: dict[str, list[Task]] = {}
+    for task in view.tasks_of_node(node.id):
+        if is_live(task) and is_running(view, task) and task.job_iteration is None and task.main is None:
+            found.setdefault(task.service_id, []).append(task)
+    return found
+
+
+def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding) -> Finding | None:
+    """Return what happens to a service. `view` has the state after the loss of the tasks `lost`."""
+    service = view.service(service_id)
+    if service is None or is_sidecar(service):
+        return None
+    slots = (view.tasks_of_slot(service_id, task.slot) for task in lost if task.slot)
+    next_tasks = [task for slot in slots for task in slot if is_live(task) and task.status.state < TaskState.RUNNING]
+    moved = sum(task.status.state >= TaskState.ASSIGNED and task.node_id != lost[0].node_id for task in next_tasks)
+    has_others = any(is_live(task) and is_running(view, task) for task in view.tasks_of_service(service_id))
+    name = service.spec.name
+    if has_others and (moved >= len(lost) or not lost[0].slot):
+        return None
+    if moved >= len(lost):
+        command = "pyswarm router update --global" if is_router(service.spec.task) else "pyswarm service scale NAME=2"
+        remedy = "to avoid this, run a second task on another node"
+        return Finding(Code.INTERRUPTION, Severity.NOTE, "", remedy, command=command, services=(name,))
+    waiting = [task for task in next_tasks if task.status.state < TaskState.ASSIGNED]
+    cause = replace(quorum, message="") if quorum.is_problem else _why_unreplaced(view, service, lost, waiting)
+    return replace(cause, code=Code.FEWER_TASKS if has_others or moved else Code.OUTAGE, services=(name,))
+
+
+def _why_unreplaced(view: View, service: Service, lost: Sequence[Task], waiting: Sequence[Task]) -> Finding:
+    if not lost[0].slot:
+        return _gap(Code.OUTAGE, "no other node runs this global service", "add a node that suits it", _ADD_NODE)
+    claims = [claim for task in lost for member in (task, *tasks_beside(view, task)) for claim in member.volumes]
+    volumes = [volume for claim in claims if (volume := view.get(Volume, claim.volume_id))]
+    if volume := next((volume for volume in volumes if policy_of(view, volume.labels).waits), None):
+        name, (at, kind) = volume.spec.name, _newest_copy(view, volume)
+        message = f"it waits for the volume {name}"
+        if not at:
+            return _gap(Code.OUTAGE, message, *_backups(view, "pyswarm volume update", name))
+        command = f"pyswarm volume restore --node-is-off {'' if kind == 'backup' else '--from standby '}{name}"
+        return Finding(Code.OUTAGE, Severity.NOTE, message, "if the node does not come back", command=command)
+    if waiting:
+        return _gap(Code.OUTAGE, main_reason(waiting), "add a node that suits it", _ADD_NODE)
+    if any(is_live(view.task(task.id) or task) for task in lost):
+        return _gap(Code.OUTAGE, "no other node has its paths", "to see them", "pyswarm path ls")
+    command = f"pyswarm service update --restart-condition any {service.spec.name}"
+    return _gap(Code.OUTAGE, "its restart policy does not replace tasks", "change the policy", command)
+
+
+def _joined(costs: Sequence[Finding]) -> Iterator[Finding]:
+    """Yield one finding for the services with the same cost and cause. The `message` of each cost is its cause."""
+    groups: dict[Finding, list[str]] = {}
+    for cost in costs:
+        groups.setdefault(replace(cost, services=()), []).extend(cost.services)
+    for cost, names in groups.items():
+        names.sort()
+        one = len(names) == 1
+        effect = {
+            Code.OUTAGE: f"{'stays' if one else 'stay'} down",
+            Code.FEWER_TASKS: f"{'runs' if one else 'run'} with fewer tasks",
+            Code.INTERRUPTION: "is down until it has started elsewhere"
+            if one
+            else "are down until they have started elsewhere",
+        }[cost.code]
+        message = ": ".join(filter(None, (f"{_listed(names)} {effect}", cost.message)))
+        yield replace(
+            cost, message=message, command=cost.command.replace("NAME=", f"{names[0]}="), services=tuple(names)
+        )
+    if not any(cost.code is Code.OUTAGE for cost in costs):
+        yield Finding(Code.OUTAGE, Severity.NOTE, "no service stays down")
+
+
+def _gap(code: Code, message: str, remedy: str, command: str) -> Finding:
+    return Finding(code, Severity.WARNING, message, remedy, command=command)
+
+
+def _listed(names: Sequence[str]) -> str:
+    return shortened(", ".join(names), _LONGEST_LIST)

@@ -1,0 +1,51 @@
+"""Decides when a problem has lasted long enough for a message, and has been gone long enough for an all-clear."""
+
+from dataclasses import dataclass
+
+from core.clock import SECOND
+from manager.notifications.causes import Problem, Problems
+
+URGENT_DELAY = 15 * SECOND
+OTHER_DELAY = 600 * SECOND
+QUIET = 45 * SECOND
+"""How long (ns) a problem must be gone. The time is four times as long after each return, up to MEMORY."""
+MEMORY = 3600 * SECOND
+"""A problem that comes back within this time (ns) after its end counts as a return."""
+
+
+@dataclass(slots=True)
+class _Seen:
+    first: int
+    last: int
+    returns: int = 0
+    is_due: bool = False
+
+    @property
+    def end(self) -> int:
+        return self.last + min(QUIET << 2 * min(self.returns, 10), MEMORY)
+
+
+class Damping:
+    """The leader's memory of recent problems. For a new leader, each problem has last been seen at its start."""
+
+    def __init__(self, now: int) -> None:
+        self._start = _Seen(now, now)
+        self._seen: dict[str, _Seen] = {}
+
+    def observe(self, problems: Problems, now: int) -> dict[str, Problem]:
+        """Take the present problems, and return those that are due for a message."""
+        self._seen = {key: seen for key, seen in self._seen.items() if now < seen.end + MEMORY}
+        due = {}
+        for key in (*problems.by_key, *problems.unresolved):
+            seen = self._seen.setdefault(key, _Seen(now, now))
+            if now > seen.end:
+                seen.first, seen.returns, seen.is_due = now, seen.returns + seen.is_due, False
+            seen.last = now
+            if (problem := problems.by_key.get(key)) is None:
+                seen.first = now  # it gets its full delay when its own state shows again
+            elif now - seen.first >= (URGENT_DELAY if problem.is_urgent else OTHER_DELAY):
+                due[key], seen.is_due = problem, True
+        return due
+
+    def has_ended(self, key: str, now: int) -> bool:
+        return now > self._seen.get(key, self._start).end

@@ -1,0 +1,104 @@
+"""Decides when the leader backs up the cluster and checks a backup target, and finds what is wrong with either."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition
+from core.model import BackupTarget, Volume, VolumeRuns
+from core.settings.volumes import BackupPlan, parse_backup
+from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind
+from manager.state.store import Transaction, View, lookup
+from manager.storage.volumes.commands import check_target_unused
+from manager.storage.volumes.problems import of_runs
+from manager.storage.volumes.runs import due_time, started
+
+SINCE = 6
+"""The first feature level (core.levels) with these runs."""
+CLUSTER_REPOSITORY = "_cluster"
+"""No volume can have this name."""
+PARTS = 8
+"""A regular check reads one of so many parts of the data."""
+REQUESTED = "requested"
+"""The id of a run that a user has requested."""
+_CHECK_INTERVAL = 7 * 24 * 3600 * SECOND
+_CHECK_RETRY = 3600 * SECOND
+
+
+def cluster_plan(view: View) -> tuple[BackupTarget, BackupPlan] | None:
+    """Return the target and the plan of the cluster's own backups, if it has any."""
+    plan = parse_backup(view.cluster.spec.backup) if view.cluster is not None and view.cluster.spec.backup else None
+    target = view.named(BackupTarget, plan.target) if plan is not None else None
+    return (target, plan) if target is not None and plan is not None else None
+
+
+def backup_time(runs: VolumeRuns, plan: BackupPlan, now: int) -> int:
+    """Return when (ns) the next backup of the cluster is due. A new leader repeats one that was interrupted."""
+    return 0 if runs.run_id or not runs.started_at else due_time(runs, plan, now)
+
+
+def check_time(view: View, target: BackupTarget) -> int | None:
+    """Return when (ns) the next check of the target is due; None if there is none."""
+    runs, interval = target.check, view.cluster and view.cluster.spec.backup_check
+    interval = _CHECK_INTERVAL if interval is None else interval
+    if runs.run_id:
+        return 0
+    if not interval or not repositories_on(view, target):
+        return None
+    pause = min(_CHECK_RETRY << min(runs.failures - 1, 20), interval) if runs.failures else interval
+    return (runs.finished_at or target.meta.created_at) + pause
+
+
+def part_to_check(target: BackupTarget) -> str:
+    """Return the part of the data that a check reads, in restic's form. After a failure, it reads everything."""
+    is_whole = target.check.run_id == REQUESTED or target.check.failures
+    return "1/1" if is_whole else f"{target.passed_checks % PARTS + 1}/{PARTS}"
+
+
+def repositories_on(view: View, target: BackupTarget) -> list[str]:
+    """Return the names of the repositories that have backups of this cluster or of its volumes.
+
+    A repository that only the volume's home can read has a finding already.
+    """
+    volumes = (item for item in view.all(Volume) if item.snapshots and not (item.removed or item.backup_check.failures))
+    names = sorted(volume.spec.name for volume in volumes if volume.backup.place.lower() == target.spec.name.lower())
+    return [CLUSTER_REPOSITORY] * bool(target.cluster_backup.data_at) + names
+
+
+def request_run(tx: Transaction, ref: str, is_check: bool, now: int) -> None:
+    """Request a check of a target, or a backup of the cluster to it. Raises NotFound and FailedPrecondition."""
+    target, planned = lookup(tx, BackupTarget, ref), cluster_plan(tx)
+    if is_check and not repositories_on(tx, target):
+        raise FailedPrecondition(f"the backup target {target.spec.name} has no backups of this cluster yet")
+    if is_check:
+        tx.update(replace(target, check=started(target.check, REQUESTED, now)))
+    elif planned is not None and planned[0].id == target.id:
+        tx.update(replace(target, cluster_backup=started(target.cluster_backup, REQUESTED, now)))
+    else:
+        raise FailedPrecondition(f"the cluster is not backed up to this target: run `pyswarm update --backup {ref}`")
+
+
+def check_unused(view: View, target: BackupTarget) -> None:
+    """Raise FailedPrecondition if the cluster or a volume is backed up to the target, or is being restored from it."""
+    if (planned := cluster_plan(view)) is not None and planned[0].id == target.id:
+        raise FailedPrecondition(
+            f"the cluster is backed up to {target.spec.name}: run `pyswarm update --backup off` first"
+        )
+    check_target_unused(view, target)
+
+
+def of_targets(view: View, now: int) -> Iterator[Finding]:
+    if (planned := cluster_plan(view)) is not None:
+        for text in of_runs("the backup of the cluster", planned[0].cluster_backup, planned[1], now):
+            remedy = "correct the cause, and try again"
+            yield Finding(Code.BACKUP, Severity.WARNING, text, remedy, command="pyswarm backup", subject=CLUSTER)
+    for target in view.all(BackupTarget):
+        if target.check.error and repositories_on(view, target):
+            yield Finding(
+                Code.BACKUP,
+                Severity.WARNING,
+                f"the check of the backups has failed: {target.check.error}",
+                "correct the cause, or move a damaged repository away and back up again; then repeat the check",
+                command=f"pyswarm volume target check {target.spec.name}",
+                subject=Subject(SubjectKind.BACKUP_TARGET, target.spec.name, target.id),
+            )

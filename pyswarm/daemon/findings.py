@@ -1,0 +1,64 @@
+"""Collects the findings about the whole cluster, with what only the leader knows about routes and autoscaling."""
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from core.errors import FailedPrecondition
+from core.model import Service
+from core.model.autoscale import AutoscaleStatus
+from core.model.traffic import NO_REPORTS, RoutingStatus
+from core.settings.autoscale import LABEL
+from core.settings.service import settings_of
+from manager.control import ControlApi
+from manager.control.api import Filters
+from manager.diagnosis import Code, Finding, RouteCheck, ServiceStatus
+from manager.diagnosis.cluster import completed, of_managers
+
+_SERVICES_PER_STEP = 100
+_OF_NODES = (Code.HOST, Code.DAEMON)
+
+
+async def findings_of(cluster: ControlApi, services: Filters) -> tuple[list[Finding], list[Finding]]:
+    """Return the findings about other objects, and those about services and their routes.
+
+    With the filters `service` or `stack`, return only what concerns these services.
+    """
+    statuses = await cluster.service_statuses(services)
+    names, found = {service.spec.name for service, _ in statuses}, await cluster.object_findings()
+    if services:
+        found = [item for item in found if not names.isdisjoint(item.services)]
+    else:
+        found = [*found, *of_managers(await cluster.list_nodes({"role": ["manager"]}))]
+    # In the whole list, the nodes have these findings themselves.
+    return found, [item for item in await _of_services(cluster, statuses) if services or item.code not in _OF_NODES]
+
+
+async def routing_of(control: ControlApi, services: Iterable[Service]) -> RoutingStatus:
+    """Return the status of the services' routes. It is empty if the leader's version has no routes."""
+    if ids := [service.id for service in services if settings_of(service.spec).routes]:
+        with suppress(FailedPrecondition):
+            return await control.routing_status(ids)
+    return NO_REPORTS
+
+
+async def autoscaling_of(control: ControlApi, services: Iterable[Service]) -> list[AutoscaleStatus]:
+    """Return the decisions about the services. There are none if the leader's version has no autoscaler."""
+    if ids := [service.id for service in services if LABEL in service.spec.labels]:
+        with suppress(FailedPrecondition):
+            return await control.autoscale_status(ids)
+    return []
+
+
+async def _of_services(cluster: ControlApi, statuses: Sequence[tuple[Service, ServiceStatus]]) -> list[Finding]:
+    services, found = [service for service, _ in statuses], list[Finding]()
+    routing, autoscaling = await routing_of(cluster, services), await autoscaling_of(cluster, services)
+    view, now = await cluster.read_state()
+    for start in range(0, len(statuses), _SERVICES_PER_STEP):
+        await asyncio.sleep(0)
+        routes = RouteCheck(view, routing, now)
+        for service, status in statuses[start : start + _SERVICES_PER_STEP]:
+            own = completed(service, status.findings, routes, autoscaling, now)
+            found += (replace(item, services=(service.spec.name,)) for item in own)
+    return found

@@ -1,0 +1,90 @@
+"""Checks the cluster for problems, and delivers the notifiers' messages and heartbeats."""
+
+import asyncio
+import os
+import time
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+from core.backoff import Backoff
+from core.model import Notification, Notifier
+from manager.diagnosis.cluster import merged
+from manager.notifications.causes import problems_in
+from manager.notifications.damping import Damping
+from manager.notifications.notifiers import next_message, record_attempt, with_news
+from manager.server.manager import Manager
+from manager.state.store import Transaction, View
+from pyswarm.daemon.findings import findings_of
+from pyswarm.daemon.leader import WITHOUT_QUORUM, delivery
+
+CHECK_SECONDS = 10.0
+HEARTBEAT_SECONDS = 60.0
+_PAUSE_FACTOR = 20
+"""In a large cluster, the pause between two checks is this multiple of their CPU time."""
+_FIRST_RETRY, _LONGEST_RETRY = 5.0, 300.0
+
+
+def signed(view: View, message: Notification) -> Notification:
+    """Return the message with its sender, because one receiver may serve several clusters."""
+    sender = f"Sent by {os.uname().nodename}, in the cluster {view.cluster.id[:12] if view.cluster else ''}"
+    return replace(message, body=f"{message.body}\n\n{sender}")
+
+
+class Notifications:
+    """Runs only on the leader. Each notifier has a task of its own, so that a slow receiver delays no other."""
+
+    def __init__(self, manager: Manager) -> None:
+        self._manager = manager
+        self._store = manager.store
+
+    async def run(self) -> None:
+        damping, senders = Damping(time.time_ns()), dict[str, asyncio.Task[None]]()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                begin = time.thread_time()
+                if any(not notifier.spec.is_heartbeat for notifier in self._store.all(Notifier)):
+                    with suppress(*WITHOUT_QUORUM):
+                        await self._check(damping)
+                senders = {key: task for key, task in senders.items() if not task.done()}
+                for notifier in self._store.all(Notifier):
+                    if notifier.id not in senders and (notifier.queue or notifier.spec.is_heartbeat):
+                        senders[notifier.id] = group.create_task(self._serve(notifier.id))
+                await asyncio.sleep(max(CHECK_SECONDS, _PAUSE_FACTOR * (time.thread_time() - begin)))
+
+    async def _check(self, damping: Damping) -> None:
+        of_objects, of_services = await findings_of(self._manager.control, {})
+        now = time.time_ns()
+        due = damping.observe(problems_in(self._store, merged([*of_objects, *of_services]), now), now)
+
+        def enqueue(notifier_id: str, tx: Transaction) -> None:
+            if (notifier := tx.get(Notifier, notifier_id)) is not None:
+                changed = with_news(tx, notifier, due, partial(damping.has_ended, now=now), now)
+                if changed != notifier:
+                    tx.update(changed)
+
+        for notifier in self._store.all(Notifier):
+            if not notifier.spec.is_heartbeat and (due or notifier.alerts):
+                await self._manager.replicator.update(partial(enqueue, notifier.id))
+
+    async def _serve(self, notifier_id: str) -> None:
+        """Deliver until the queue is empty, or the notifier is removed."""
+        backoff = Backoff(Random(), first=_FIRST_RETRY, limit=_LONGEST_RETRY)
+        with suppress(*WITHOUT_QUORUM):  # the next check starts this task again
+            while notifier := await self._with_work(notifier_id):
+                if notifier.spec.is_heartbeat:
+                    error, pause = await delivery.beat(notifier.spec.url), HEARTBEAT_SECONDS
+                else:
+                    error = await delivery.send(notifier.spec.url, signed(self._store, next_message(notifier)))
+                    pause = backoff.next() if error else 0
+                await self._manager.replicator.update(
+                    partial(record_attempt, sent=notifier, error=error, now=time.time_ns())
+                )
+                await asyncio.sleep(pause)
+
+    async def _with_work(self, notifier_id: str) -> Notifier | None:
+        """Return the notifier if it has something to send. A quorum confirms first that this manager still leads."""
+        view, _ = await self._manager.control.read_state()
+        notifier = view.get(Notifier, notifier_id)
+        return notifier if notifier is not None and (notifier.queue or notifier.spec.is_heartbeat) else None

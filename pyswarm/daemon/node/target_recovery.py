@@ -1,0 +1,155 @@
+"""Makes this node the first manager of a lost cluster, from the cluster's backup on a backup target."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+
+from core.clock import WallClock
+from core.errors import FailedPrecondition, PyswarmError
+from core.model import BackupSnapshot, BackupTarget, Volume
+from manager.server import recovery
+from manager.state.store import View
+from manager.storage import targets
+from manager.storage.volumes.advice import time_of
+from manager.storage.volumes.commands import check_url
+from manager.storage.volumes.recovery import target_of
+from pyswarm.daemon.config import DaemonConfig
+from pyswarm.daemon.leader import snapshots
+from pyswarm.daemon.node.addresses import bootstrap_address, own_address
+from pyswarm.daemon.node.enrollment import check_certificate_chain
+from pyswarm.daemon.node.joining import save_membership
+from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.state import Membership, StateDir
+from pyswarm.daemon.node_api import RecoveryPlan, RecoveryRequest, VolumeBackup
+from worker.images.store import BlobStore
+from worker.volumes import local_copy, trees
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.restic import Repository, ResticError
+from worker.volumes.restic_output import Fault
+
+_CONTACT_SECONDS = 5.0
+_READS_AT_ONCE = 4
+
+
+async def read_plan(state: StateDir, request: RecoveryRequest) -> RecoveryPlan:
+    """Return what `recover` would restore. Raises InvalidArgument and FailedPrecondition."""
+    async with _reading(state):
+        return await _read_plan(state, request, await _open(state, request))
+
+
+async def recover(config: DaemonConfig, state: StateDir, request: RecoveryRequest) -> Member:
+    """Raises like `read_plan`, also if the old cluster answers. The caller must then delete the state on disk."""
+    membership = Membership(request.advertise_addr, request.listen_addr)
+    address = own_address(config, state, membership)
+    async with _reading(state):
+        repository = await _open(state, request)
+        plan = await _read_plan(state, request, repository)
+        if plan.answering and not request.is_trial:
+            raise FailedPrecondition(
+                f"the old cluster still answers at {', '.join(plan.answering)}, and two clusters would write to the "
+                "same backups. Switch its managers off first, or add --trial"
+            )
+        async with local_copy.leaving_space(state.path, plan.snapshot.size):
+            store, _, blobs = await snapshots.read(repository, plan.snapshot.id, state.cluster_backup, with_blobs=True)
+        own = BlobStore(state.blobs)
+        for path in blobs:
+            await asyncio.to_thread(own.adopt, f"sha256:{path.name}", path)
+    restored = {item.volume.spec.name for item in plan.volumes if request.with_volumes and (item.newest or item.error)}
+    adapt = partial(
+        recovery.recover,
+        url=request.url,
+        credentials=request.credentials,
+        at=plan.snapshot.at,
+        volumes=restored,
+        is_trial=request.is_trial,
+    )
+    credentials = await asyncio.to_thread(
+        recovery.start_from, store, set(own.sizes()), state.raft, str(address), address.host, WallClock().now(), adapt
+    )
+    return Member(config, state, membership, credentials, save_membership(state, membership, credentials))
+
+
+@asynccontextmanager
+async def _reading(state: StateDir) -> AsyncIterator[None]:
+    try:
+        yield
+    except VolumeError as error:
+        raise FailedPrecondition(f"cannot read the cluster's backup: {error}") from None
+    finally:
+        await trees.delete(state.cluster_backup)
+
+
+async def _open(state: StateDir, request: RecoveryRequest) -> Repository:
+    check_url(request.url)
+    url = f"{request.url.rstrip('/')}/{targets.CLUSTER_REPOSITORY}"
+    repository = Repository(url, request.credentials, state.restic_cache)
+    try:
+        await repository.open()
+    except ResticError as error:
+        if error.fault is Fault.MISSING:
+            raise VolumeError(
+                f"{url} does not exist: give the URL of the target of `pyswarm update --backup`"
+            ) from None
+        raise
+    return repository
+
+
+async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repository) -> RecoveryPlan:
+    found = await repository.snapshots()
+    chosen = [item for item in found if item.id.startswith(request.snapshot.lower()[:8])]
+    is_clear = len(chosen) == 1 if request.snapshot else len({item.tag for item in chosen}) == 1
+    if not is_clear:
+        listed = (f"\n  {item.id}  {time_of(item.at)}  cluster {item.tag[:12]}" for item in _newest_of_each(found))
+        problem = (
+            f"no single snapshot {request.snapshot}" if request.snapshot or not found else "backups of several clusters"
+        )
+        raise VolumeError(f"the target has {problem}. Choose one with --snapshot:{''.join(listed)}")
+    contents = await snapshots.read(repository, chosen[-1].id, state.cluster_backup, with_blobs=False)
+    assert contents.store.cluster is not None
+    root, limit = contents.store.cluster.root_ca.cert, asyncio.Semaphore(_READS_AT_ONCE)
+
+    async def backup_of(volume: Volume) -> VolumeBackup:
+        async with limit:
+            return await _newest_backup(state, request, contents.store, volume)
+
+    volumes = sorted((item for item in contents.store.all(Volume) if not item.removed), key=lambda item: item.spec.name)
+    answers = await asyncio.gather(*(_answers(addr, root) for addr in contents.managers))
+    answering = [addr for addr, answer in zip(contents.managers, answers, strict=True) if answer]
+    return RecoveryPlan(chosen[-1], contents.store, await asyncio.gather(*map(backup_of, volumes)), answering)
+
+
+def _newest_of_each(found: list[BackupSnapshot]) -> list[BackupSnapshot]:
+    """Return the last ten snapshots, and the newest of each other cluster."""
+    return sorted({*found[-10:], *{item.tag: item for item in found}.values()}, key=lambda item: item.at)
+
+
+async def _newest_backup(state: StateDir, request: RecoveryRequest, view: View, volume: Volume) -> VolumeBackup:
+    """Ask the repository, because the volume may have newer backups than the cluster."""
+    target, own = view.named(BackupTarget, target_of(volume)), targets.cluster_plan(view)
+    secret = view.secret_by_name(target.spec.secret) if target is not None else None
+    if target is None or secret is None:
+        return VolumeBackup(volume)
+    url = target.repository(volume.spec.name)
+    if own is not None and own[0].id == target.id:
+        url = f"{request.url.rstrip('/')}/{volume.spec.name}"
+    credentials = (
+        request.credentials if own is not None and own[0].spec.secret == target.spec.secret else secret.spec.data
+    )
+    try:
+        repository = Repository(url, credentials, state.restic_cache)
+        await repository.open()
+        return VolumeBackup(volume, next(reversed(await repository.snapshots()), None))
+    except VolumeError as error:
+        is_new = isinstance(error, ResticError) and error.fault is Fault.MISSING and not volume.snapshots
+        return VolumeBackup(volume, error="" if is_new else str(error))
+
+
+async def _answers(manager: str, root: bytes) -> bool:
+    """Return whether a server with a certificate of this cluster is at the address. Another host may have it now."""
+    try:
+        async with asyncio.timeout(_CONTACT_SECONDS):
+            await check_certificate_chain(bootstrap_address(manager), root)
+    except (PyswarmError, TimeoutError):
+        return False
+    return True

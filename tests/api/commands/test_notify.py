@@ -1,0 +1,79 @@
+"""`pyswarm notify` with real receivers on loopback, and `pyswarm status`."""
+
+import json
+import socket
+
+import pytest
+
+from core.model import NodeState, NodeStatus, Notification
+from pyswarm.daemon.leader import delivery
+from tests.api.commands.test_broken_services import get, world  # noqa: F401
+from tests.support.servers.receivers import TOKEN, mail_server, web_hook
+
+# ruff: noqa: F811
+
+
+@pytest.mark.parametrize("server", [web_hook, mail_server])
+async def test_receiver_gets_the_test_and_no_call_shows_its_url(cluster, pyswarm, session, server):
+    with server() as receiver:
+        await pyswarm("notify", "add", "team", "-", stdin=f"{receiver.url}\r\n")
+        await pyswarm("notify", "test", "team")
+    assert receiver.titles == ["Test of pyswarm"]
+    failed = await pyswarm.run("notify", "test", "team")
+    assert (failed.exit, "team has not accepted the test" in failed.stderr) == (1, True)
+    listed = await pyswarm("notify", "ls")
+    assert TOKEN not in failed.stderr + listed.stdout + str(await get(session, "/pyswarm/notifiers/team"))
+    await pyswarm("notify", "rm", "team")
+    assert (await pyswarm("notify", "ls", "-q")).stdout == ""
+
+
+async def test_heartbeat_is_a_plain_request(cluster, pyswarm):
+    with web_hook() as receiver:
+        await pyswarm("notify", "add", "--heartbeat", "watch", receiver.heartbeat_url)
+        await pyswarm("notify", "test", "watch")
+        receiver.status = 500
+        assert "the status 500" in (await pyswarm.run("notify", "test", "watch")).stderr
+    assert receiver.heartbeats == 1
+
+
+@pytest.mark.parametrize(
+    ("arguments", "text"),
+    [
+        (("team", f"nothing://{TOKEN}"), "apprise cannot use this URL"),
+        (("team", TOKEN), "invalid URL"),
+        ((f"json://host/{TOKEN}", "team"), "the name of a notifier is invalid"),
+        (("--heartbeat", "team", f"json://host/{TOKEN}"), "must begin with https://"),
+    ],
+)
+async def test_wrong_url_is_refused_without_repeating_it(cluster, pyswarm, arguments, text):
+    refused = await pyswarm.run("notify", "add", *arguments)
+    assert (refused.exit, text in refused.stderr, TOKEN in refused.stderr) == (1, True, False), refused.stderr
+
+
+async def test_markup_stays_text_in_a_mail():
+    with mail_server() as receiver:
+        assert await delivery.send(receiver.url, Notification("Problem: web", '<a href="x">link</a>')) == ""
+    assert receiver.content_types == {"text/plain"}
+
+
+async def test_receiver_that_hangs_ends_with_a_timeout(monkeypatch):
+    monkeypatch.setattr(delivery, "TIMEOUT", 0.5)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        error = await delivery.send(f"json://127.0.0.1:{silent.getsockname()[1]}", Notification("title", "body"))
+    assert error == "the receiver has not responded within 0.5 s"
+
+
+async def test_status_has_findings_risks_and_exit_codes(world):
+    await world.create()
+    shown = await world.pyswarm("status")
+    assert [line for line in shown.stdout.splitlines() if line and not line.startswith(" ")] == [
+        "Now",
+        "If a node fails",
+        "Precautions",
+    ]
+    assert "pyswarm notify add NAME -" in shown.stdout
+    assert (await world.pyswarm.run("status", "--strict")).exit == 2
+    await world.cluster.add_node("w1")
+    await world.change_node("w1", status=NodeStatus(NodeState.DOWN))
+    broken = await world.pyswarm.run("status", "--format", "json")
+    assert (broken.exit, [item["Code"] for item in json.loads(broken.stdout)["Findings"]]) == (3, ["node"])

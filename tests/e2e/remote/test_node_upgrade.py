@@ -1,0 +1,120 @@
+"""`node upgrade`, `node rm --drain` and `recover --ssh` on Debian machines with systemd."""
+
+import subprocess
+import sys
+from importlib.metadata import version
+from pathlib import Path
+
+import pytest
+
+from pyswarm.tools.dev.image import built_from_busybox
+from tests.support.lab.cluster import SERVE, fetch
+from tests.support.lab.load import load_on
+from tests.support.servers.repositories import CREDENTIALS
+from tests.support.servers.versions import RELEASE_0_3, unpack
+from tests.support.system.new_machines import laptop, machines
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3000)]
+
+__all__ = ["laptop", "machines"]
+VERSION = version("pyswarm-orchestrator")
+NODES = ("m1", "m2", "m3", "w1")
+WEB = ("--name", "web", "--publish", "8080:80", "--stop-grace-period", "1s", "--no-resolve-image")
+
+
+def released_client(folder: Path) -> str:
+    """Install version 0.3.0 beside this one's libraries, and return its command."""
+    pip = (sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--target", folder / "installed")
+    subprocess.run([*pip, unpack(RELEASE_0_3, folder / "source")], check=True)
+    program = folder / "pyswarm"
+    program.write_text(f'#!/bin/sh\nPYTHONPATH={folder}/installed exec {sys.executable} -P -m pyswarm "$@"\n')
+    program.chmod(0o755)
+    return str(program)
+
+
+def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines, laptop, tmp_path):
+    for name in NODES:
+        machine = machines.new(name)
+        machine.run("docker", "import", "-", "app", input=built_from_busybox())
+        # Version 0.3.0 has other libraries.
+        download = (sys.executable, "-m", "pip", "download", "-q", "--no-deps", "-d", machine.disk / "srv/wheels")
+        subprocess.run([*download, "-r", unpack(RELEASE_0_3, tmp_path / "lock") / "requirements.lock"], check=True)
+    own, laptop.program = laptop.program, released_client(tmp_path)
+    laptop.pyswarm("init", "--ssh", "root@m1", "--autolock", "--dispatcher-heartbeat", "2s")
+    laptop.pyswarm("node", "add", "--role", "manager", "root@m2", "vagrant@m3")
+    laptop.pyswarm("node", "add", "root@w1")
+    laptop.pyswarm("service", "create", *WEB, "--replicas", "4", "app", "sh", "-c", SERVE)
+    laptop.program = own
+
+    def shown(template: str, *command: str) -> list[str]:
+        return sorted(laptop.pyswarm(*command, "--format", template).stdout.split())
+
+    def versions() -> list[str]:
+        return [
+            laptop.pyswarm("-H", f"ssh://root@{name}", "version", "-f", "{{.Server.Version}}").stdout.strip()
+            for name in NODES
+        ]
+
+    unknown = laptop.run("node", "upgrade")
+    assert (unknown.exit, "cannot log in to w1" in unknown.stderr, versions()) == (1, True, ["0.3.0"] * 4)
+    tasks, wheels = shown("{{.ID}}", "service", "ps", "web"), machines.all["m3"].disk / "srv/wheels"
+    with load_on([(machines.addresses[name], 8080) for name in NODES]) as load:
+        wheels.rename(wheels.with_name("later"))
+        failed = laptop.run("node", "upgrade", *(f"root@{name}" for name in NODES))
+        print(failed.stderr)
+        assert (failed.exit, "The upgrade has stopped at m3" in failed.stderr) == (1, True)
+        assert versions() == ["0.3.0", VERSION, "0.3.0", "0.3.0"]
+        assert "different versions" in laptop.pyswarm("-H", "ssh://root@m2", "node", "ls").stderr
+        wheels.with_name("later").rename(wheels)
+        print(laptop.pyswarm("node", "upgrade").stderr)
+    print(f"{load.seen.requests} requests, failed: {load.seen.failures}")
+    assert (load.seen.failures, load.seen.requests > 1000) == ([], True)
+    assert (versions(), shown("{{.ID}}", "service", "ps", "web")) == ([VERSION] * 4, tasks)
+    assert "Heartbeat Period: 2 seconds" in laptop.pyswarm("info").stdout
+    assert laptop.pyswarm("node", "upgrade").stderr.count(f"has {VERSION} already") == 4
+    assert "pyswarm update --log-limit 50m" in laptop.pyswarm("status").stdout
+
+    print(laptop.pyswarm("node", "rm", "--drain", "m1").stderr)
+    assert shown("{{.Hostname}}", "node", "ls") == ["m2", "m3", "w1"]
+    assert "root@m1" not in laptop.pyswarm("context", "inspect").stdout
+    assert machines.all["m1"].run("docker", "ps", "-aq").stdout == ""
+
+
+def test_nodes_are_rebooted_and_their_cluster_is_recovered_on_a_new_host(machines, laptop, tmp_path):
+    for name in ("m1", "w1", "spare"):
+        machines.new(name).run("docker", "import", "-", "app", input=built_from_busybox())
+    laptop.pyswarm("init", "--ssh", "root@m1", "--dispatcher-heartbeat", "3s")
+    laptop.pyswarm("node", "add", "vagrant@w1")
+    laptop.pyswarm("service", "create", *WEB, "--replicas", "2", "app", "sh", "-c", SERVE)
+    db = ("--name", "db", "--mount", "src=data,dst=/data", "--stop-grace-period", "1s", "--no-resolve-image")
+    laptop.pyswarm("service", "create", *db, "app", "sh", "-c", "echo started >>/data/starts; sleep 10000")
+    home = laptop.pyswarm("volume", "ls", "--format", "{{.Node}}").stdout.strip()
+
+    declined = laptop.run("node", "upgrade", "--reboot", stdin="n\n")
+    assert (declined.exit, f"Down during the reboot of {home}: db (volume data)" in declined.stdout) == (1, True)
+    with laptop.start("node", "upgrade", "--reboot", "--yes") as command:
+        for name in ("m1", "w1"):
+            machines.boot_after_shutdown(name)
+        print(*command.communicate())
+    assert command.returncode == 0
+    assert laptop.pyswarm("node", "ls", "--format", "{{.Status}} {{.Availability}}").lines == ["Ready Active"] * 2
+    placed = laptop.pyswarm("service", "ps", "--filter", "desired-state=running", "--format", "{{.Node}}", "web")
+    assert sorted(placed.lines) == ["m1", "w1"]
+
+    if home != "m1":
+        laptop.pyswarm("volume", "move", "--to", "m1", "data")
+    laptop.pyswarm("secret", "create", "keys", "-", stdin=CREDENTIALS.decode())
+    laptop.pyswarm("volume", "target", "create", "--secret", "keys", "nas", "/srv/nas")
+    laptop.pyswarm("volume", "update", "--backup", "nas", "data")
+    laptop.run("volume", "backup", "data")  # only m1 can read it
+    laptop.pyswarm("update", "--backup", "nas")
+    laptop.pyswarm("backup")
+    assert "the cluster's own backup is on m1 itself" in laptop.run("status").stdout
+    for name in ("m1", "w1"):
+        machines.all[name].poweroff()
+    (machines.all["m1"].disk / "srv/nas").rename(machines.all["spare"].disk / "srv/moved")
+    recover = ("recover", "--ssh", "vagrant@spare", "--yes", "--credentials", "-", "/srv/moved")
+    print(laptop.pyswarm(*recover, stdin=CREDENTIALS.decode()).stdout)
+    wait_for("the service answers", lambda: fetch(machines.addresses["spare"], 8080))
+    wait_for("db has its data", lambda: len(laptop.run("exec", "db", "cat", "/data/starts").lines) > 2)

@@ -1,0 +1,86 @@
+"""A recovered cluster restores its volumes by itself, and gives new nodes the labels of former ones."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import NodeSpec, NodeVolumes, Placement, Role, Service, VolumeAction
+from core.model import VolumeJobKind as Job
+from manager.dispatcher.nodes import register
+from manager.server.recovery import recover, with_first_node
+from manager.storage.volumes import problems
+from tests.support.memory.stage import make_node
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+from tests.unit.manager.storage.test_volume_copies import back_up
+
+
+class Lost(VolumeCluster):
+    """`db` has the volumes `data` and `log`, and needs the label of the node a."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.add_target()
+        self.set_cluster(spec=replace(self.store.cluster.spec, backup="offsite"))
+        self.change_node("a", spec=NodeSpec(labels={"disk": "ssd"}))
+        self._description = self.node("a").description
+        mounts = (mount(name, backup="offsite", placement="prefer") for name in ("data", "log"))
+        self.db = self.deploy(using(*mounts, placement=Placement(("node.labels.disk==ssd",))))
+        back_up(self)
+
+    def recover(self, hostname: str, is_trial: bool = False) -> None:
+        first = replace(make_node("first"), role=Role.MANAGER, description=None)
+        self.write(lambda tx: with_first_node(tx, first, self.now))
+        self.write(lambda tx: recover(tx, "/moved", b"RESTIC_PASSWORD=new", self.now, {"data", "log"}, is_trial))
+        self.change_leader()
+        self.connect("first", hostname)
+
+    def connect(self, node_id: str, hostname: str) -> None:
+        if self.store.node(node_id) is None:
+            self.put_node(replace(make_node(node_id), description=None))
+        self.write(lambda tx: register(tx, node_id, replace(self._description, hostname=hostname), "192.0.2.1"))
+        self.change_node(node_id, volumes=NodeVolumes())
+        self.wait(5)
+
+
+@pytest.fixture
+def cluster():
+    return Lost()
+
+
+def test_volumes_wait_for_a_suitable_node_and_are_restored_there_together(cluster):
+    cluster.recover("new")
+    assert (cluster.jobs(Job.RESTORE), cluster.only_task(cluster.db).node_id) == ([], "")
+    assert "new: it cannot run db" in problems.of_volume(cluster.store, cluster.volume(), cluster.now)[0]
+    cluster.connect("second", "a")
+    assert (cluster.node("second").spec.labels, cluster.store.cluster.former_nodes) == ({"disk": "ssd"}, ())
+    jobs = {(node_id, job.repository, job.credentials, job.without_lock) for node_id, job in cluster.jobs(Job.RESTORE)}
+    assert jobs == {("second", f"/moved/{name}", b"RESTIC_PASSWORD=new", True) for name in ("data", "log")}
+    cluster.respond(Job.RESTORE, "data")
+    cluster.follow()
+    assert cluster.running(cluster.db.id) == [], "even with `prefer`, no task starts without `log`"
+    cluster.respond(Job.RESTORE, "log")
+    cluster.follow()
+    assert [task.node_id for task in cluster.running(cluster.db.id)] == ["second"]
+
+
+def test_failed_restore_is_repeated_until_the_user_cancels_it(cluster):
+    cluster.recover("a")
+    cluster.respond(Job.RESTORE, is_done=True, error="the server is down")
+    assert "is tried again: the server is down" in " ".join(
+        problems.of_volume(cluster.store, cluster.volume(), cluster.now)
+    )
+    cluster.wait(11)
+    assert len(cluster.jobs(Job.RESTORE)) == 2
+    cluster.command(VolumeAction.CANCEL)
+    cluster.wait(3600)
+    assert [job.name for _, job in cluster.jobs(Job.RESTORE)] == ["log"]
+
+
+def test_trial_has_no_service_and_makes_no_backup(cluster):
+    cluster.recover("spare", is_trial=True)
+    cluster.respond(Job.RESTORE)
+    cluster.follow()
+    cluster.wait(30 * 24 * 3600)
+    assert (list(cluster.store.all(Service)), cluster.jobs(Job.BACKUP)) == ([], [])
+    assert (cluster.store.cluster.spec.backup, cluster.store.cluster.spec.backup_check) == ("", 0)
+    assert cluster.volume().is_installed

@@ -1,0 +1,139 @@
+"""Which messages the leader queues. The cluster and its findings are real; the tests decide what a receiver accepts."""
+
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from core.clock import SECOND
+from core.model import ContainerSpec, NodeState, Notifier, NotifierSpec, Placement, TaskState, TaskStatus
+from manager.diagnosis import status_of
+from manager.diagnosis.cluster import merged, of_objects
+from manager.notifications.causes import Problem, problems_in
+from manager.notifications.damping import Damping
+from manager.notifications.notifiers import MOST_QUEUED, next_message, of_notifiers, record_attempt, with_news
+from manager.queries.finding import subject_of
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+
+
+class Watched(VolumeCluster):
+    def __init__(self) -> None:
+        super().__init__()
+        self.write(lambda tx: tx.create(Notifier("n", spec=NotifierSpec("team", url="json://host/token"))))
+        self.damping = Damping(self.now)
+        self.received = []
+        self.error = ""
+
+    @property
+    def notifier(self) -> Notifier:
+        return self.store.get(Notifier, "n")
+
+    def watch(self, seconds: int) -> list[str]:
+        """Let time pass, and return the titles that the receiver has accepted meanwhile."""
+        before = len(self.received)
+        for _ in range(seconds // 10):
+            self.wait(10)
+            of_services = [
+                replace(item, services=(service.spec.name,), subject=item.subject or subject_of(service))
+                for service in self.store.services()
+                for item in status_of(self.store, service, self.now).findings
+            ]
+            findings = merged([*of_objects(self.store, self.now), *of_services])
+            due = self.damping.observe(problems_in(self.store, findings, self.now), self.now)
+            self.enqueue(due)
+            while self.notifier.queue:
+                self.received += [] if self.error else [next_message(self.notifier)]
+                self.write(partial(record_attempt, sent=self.notifier, error=self.error, now=self.now))
+                if self.error:
+                    break
+        return [message.title for message in self.received[before:]]
+
+    def enqueue(self, due) -> None:
+        changed = with_news(self.store, self.notifier, due, partial(self.damping.has_ended, now=self.now), self.now)
+        self.write(lambda tx: tx.update(changed))
+
+
+@pytest.fixture
+def cluster():
+    return Watched()
+
+
+def test_lost_node_gives_one_message_for_its_services_and_volumes(cluster):
+    on_a = Placement(("node.id==a",))
+    cluster.deploy(using(placement=on_a))
+    cluster.deploy(spec(5, placement=on_a))
+    assert cluster.watch(60) == []
+    cluster.set_state("a", NodeState.DOWN)
+    assert cluster.watch(900) == ["Problem: node a"]
+    assert "volume data is on a" in cluster.received[0].body
+    cluster.set_state("a", NodeState.READY)
+    cluster.follow()
+    assert cluster.watch(900) == ["Resolved: node a"]
+
+
+def test_new_leader_repeats_no_message_and_sends_the_all_clear(cluster):
+    cluster.set_state("a", NodeState.DOWN)
+    assert cluster.watch(30) == ["Problem: node a"]
+    cluster.damping = Damping(cluster.now)
+    assert cluster.watch(300) == []
+    cluster.set_state("a", NodeState.READY)
+    cluster.damping = Damping(cluster.now)
+    assert cluster.watch(60) == ["Resolved: node a"]
+
+
+def test_brief_problem_gives_no_message_and_a_flapping_one_few(cluster):
+    def flap(down: int, up: int) -> list[str]:
+        cluster.set_state("a", NodeState.DOWN)
+        titles = cluster.watch(down)
+        cluster.set_state("a", NodeState.READY)
+        return titles + cluster.watch(up)
+
+    assert flap(10, 120) == []
+    titles = [title for _ in range(40) for title in flap(30, 120)]
+    assert titles == ["Problem: node a", "Resolved: node a", "Problem: node a"]
+    assert cluster.watch(300) == ["Resolved: node a"]
+
+
+def test_receiver_that_is_down_is_a_finding_and_gets_its_messages_later(cluster):
+    cluster.error = "connection refused"
+    cluster.set_state("a", NodeState.DOWN)
+    cluster.watch(30)
+    cluster.set_state("a", NodeState.READY)
+    cluster.watch(90)
+    assert "cannot deliver 2 messages" in next(of_notifiers(cluster.store)).message
+    cluster.error = ""
+    assert (cluster.watch(10), list(of_notifiers(cluster.store))) == (["Problem: node a", "Resolved: node a"], [])
+
+
+def test_many_problems_give_a_summary_and_a_full_queue_says_what_it_has_dropped(cluster):
+    cluster.enqueue({f"key{number}": Problem(f"service s{number}") for number in range(11)})
+    assert [message.title for message in cluster.notifier.queue] == ["11 changes"]
+    for number in range(MOST_QUEUED + 2):
+        cluster.enqueue({f"more{number}": Problem("service s")})
+    assert "3 earlier messages had to be dropped" in next_message(cluster.notifier).body
+
+
+def test_message_has_no_value_of_a_variable_and_no_active_mention(cluster):
+    container = ContainerSpec(image="busybox", env=("PASSWORD=hunter2 and more",))
+    web = cluster.create(spec(container=container))
+    for _ in range(3):
+        (task,) = cluster.live(web.id)
+        error = "cannot start @everyone \x1b[2J with hunter2 and more"
+        cluster.report_status(task.node_id, task.id, TaskStatus(cluster.now, TaskState.REJECTED, err=error))
+        cluster.wait(6)
+    assert cluster.watch(30) == ["Problem: service web"]
+    body = cluster.received[0].body
+    assert "with ***" in body
+    assert not any(text in body for text in ("hunter2", "@everyone", "\x1b"))
+
+
+def test_failed_backup_is_reported_once_although_it_is_retried(cluster):
+    cluster.add_target()
+    cluster.deploy(using(mount(backup="offsite")))
+    titles = []
+    for _ in range(30):
+        if cluster.jobs():
+            cluster.respond(None, is_done=True, error=f"no space at {cluster.now // SECOND}")
+        titles += cluster.watch(10)
+    assert titles == ["Problem: volume data"]

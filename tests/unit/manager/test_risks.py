@@ -1,0 +1,103 @@
+"""The predicted cost of each node's failure equals what the controllers do when the node really fails."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from core.model import (
+    ManagerStatus,
+    NodeState,
+    Placement,
+    Reachability,
+    ResourceRequirements,
+    Resources,
+    RestartCondition,
+    RestartPolicy,
+    ServiceMode,
+    VolumeAction,
+)
+from core.settings.volumes import BACKUP
+from manager.diagnosis.risks import risks_of
+from manager.queries.finding import Code, Finding
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+from tests.unit.manager.storage.test_volume_copies import back_up
+
+
+def risks(cluster: VolumeCluster, managers: str = "abc") -> list[Finding]:
+    voters = [
+        replace(cluster.node(name), manager=ManagerStatus("", False, Reachability.REACHABLE)) for name in managers
+    ]
+    tx = cluster.store.transaction()
+    try:
+        return list(risks_of(tx, voters, cluster.new_id, cluster.now))
+    finally:
+        tx.rollback()
+
+
+def of_node(found: list[Finding], name: str) -> dict[str, str]:
+    return {item.message: item.command for item in found if item.subject.name == name}
+
+
+def random_cluster(seed: int) -> VolumeCluster:
+    rng, cluster = Random(seed), VolumeCluster()
+    for number in range(6):
+        name, replicas = f"s{number}", rng.choice((1, 1, 2, 3))
+        choices = (
+            spec(replicas, name=name),
+            spec(None, name=name, mode=ServiceMode.GLOBAL, placement=Placement((f"node.id=={rng.choice('abc')}",))),
+            spec(
+                replicas,
+                name=name,
+                placement=Placement((f"node.id!={rng.choice('abc')}",), max_replicas=rng.choice((0, 1))),
+            ),
+            spec(replicas, name=name, placement=Placement((f"node.id=={rng.choice('abc')}",))),
+            spec(replicas, name=name, restart=RestartPolicy(RestartCondition.NONE)),
+            spec(1, name=name, resources=ResourceRequirements(reservations=Resources(3 * 10**9))),
+            using(mount(f"v{number}"), name=name),
+        )
+        cluster.deploy(rng.choice(choices))
+    return cluster
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_prediction_equals_the_real_loss(seed):
+    found = risks(random_cluster(seed))
+    for name in "abc":
+        cluster = random_cluster(seed)
+
+        def running(cluster=cluster) -> dict[str, int]:
+            up = {node.id for node in cluster.store.nodes() if node.status.state is NodeState.READY}
+            services = cluster.store.services()
+            return {item.spec.name: sum(task.node_id in up for task in cluster.running(item.id)) for item in services}
+
+        before = running()
+        cluster.set_state(name, NodeState.DOWN)
+        cluster.wait(60)
+        cluster.follow()
+        real = {
+            key: Code.FEWER_TASKS if count else Code.OUTAGE for key, count in running().items() if count < before[key]
+        }
+        own = (item for item in found if item.subject.name == name and item.code is not Code.INTERRUPTION)
+        assert {service: item.code for item in own for service in item.services} == real
+
+
+def test_data_without_a_copy_names_the_command_and_a_backup_its_age():
+    cluster = VolumeCluster()
+    cluster.add_target()
+    cluster.deploy(using(placement=Placement(("node.id==a",))))
+    assert of_node(risks(cluster), "a")["volume data has no copy"].startswith(
+        "pyswarm volume update --backup 'offsite "
+    )
+    cluster.command(VolumeAction.UPDATE, labels={BACKUP: "offsite"})
+    back_up(cluster)
+    cluster.wait(7200)
+    assert "volume data has a backup that is 2 hours old" in of_node(risks(cluster), "a")
+
+
+def test_no_task_is_replaced_without_a_quorum():
+    cluster = VolumeCluster()
+    home = cluster.only_task(cluster.deploy(spec())).node_id
+    assert "web is down until it has started elsewhere" in of_node(risks(cluster), home)
+    assert of_node(risks(cluster, managers=home), home)["web stays down"] == "pyswarm node add --role manager root@HOST"

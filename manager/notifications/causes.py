@@ -57,7 +57,8 @@ def problems_in(view: View, findings: Iterable[Finding], now: int) -> Problems:
         urgent_owners |= {owner} if is_urgent and finding.code not in _WITH_OWN_MESSAGE else set()
         if (cause := _lost_node(view, down, owner, finding) or _failed_release(view, owner, finding, now)) is not None:
             owner, key = cause, _key(cause, Code.NODE, True)
-        problem = found.setdefault(key, Problem(f"{owner.kind} {owner.name}".strip()))
+        topic = "" if key.endswith("/") else f" ({finding.code})"
+        problem = found.setdefault(key, Problem(f"{owner.kind} {owner.name}".strip() + topic))
         problem.findings.append(finding)
         problem.is_urgent |= is_urgent and not _is_planned(view, owner)
         problem.stage = max(problem.stage, _stage(view, owner, problem))

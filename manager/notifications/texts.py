@@ -8,7 +8,7 @@ from core.settings.labels import STACK
 from core.text import printable
 from core.words import shortened
 from manager.notifications.causes import Problem
-from manager.queries.finding import Finding
+from manager.queries.finding import Finding, SubjectKind
 from manager.queries.nodes import hostname_of
 from manager.state.store import View
 from manager.storage.volumes.advice import age_of
@@ -23,7 +23,10 @@ _MENTION = re.compile(r"(?<=@)(?=everyone|here|channel|room|all\b)|(?<=<@)")
 
 def of_problem(view: View, problem: Problem) -> Notification:
     paragraphs = dict.fromkeys(_paragraph(view, finding) for finding in problem.findings)
-    return _message(f"Problem: {problem.title}", "\n\n".join(paragraphs))
+    first = problem.findings[0]
+    is_of_service = first.subject is not None and first.subject.kind is SubjectKind.SERVICE
+    more = f"pyswarm service explain {first.services[0]}" if is_of_service else "pyswarm status"
+    return _message(f"Problem: {problem.title}", "\n\n".join((*paragraphs, f"Details and remedies: {more}")))
 
 
 def of_end(alert: Alert, now: int) -> Notification:

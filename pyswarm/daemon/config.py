@@ -16,8 +16,8 @@ EXECUTOR = "PYSWARM_EXECUTOR"
 CGROUP_PARENT = "PYSWARM_CGROUP_PARENT"
 EXECUTORS = ("docker", "native")
 DEFAULT_CGROUP_PARENT = "/pyswarm"
-BUILD_TIMES = "times"
-"""The name of the folder with a file for each build, within the folder of builds."""
+BUILD_TIMES, BUILD_PIECES = "times", "pieces"
+"""Within the folder of builds: the folder with a file for each build, and that with the files of their contexts."""
 NATIVE_SOCKET = "native.sock"
 
 

@@ -182,7 +182,7 @@ async def test_home_shows_why_a_task_fits_on_no_node_until_it_runs(tab: Visit, d
     node = next(node for node in cluster.nodes.values() if node.description.hostname == "w1")
     await cluster.write(lambda tx: tx.update(replace(node, spec=label)))
     await expect(problems).to_have_count(0)
-    await expect(tab.page.locator("tbody tr", has_text="picky")).to_contain_text("1/1")
+    await expect(tab.page.locator("tbody").first.locator("tr", has_text="picky")).to_contain_text("1/1")
     await cluster.write(lambda tx: tx.update(replace(tx.node(node.id), spec=NodeSpec())))
 
 
@@ -204,7 +204,7 @@ async def test_banner_appears_while_the_daemon_is_away(tab: Visit, dashboard: Da
     await tab.shows("picky")
     await dashboard.stop_daemon()
     await expect(tab.page.locator("#banner")).to_contain_text("the pyswarm daemon does not answer")
-    await expect(tab.page.locator("tbody")).to_contain_text("web")
+    await expect(tab.page.locator("tbody").first).to_contain_text("web")
     await dashboard.start_daemon()
     await expect(tab.page.locator("#banner")).to_be_empty()
 

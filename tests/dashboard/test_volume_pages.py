@@ -60,7 +60,7 @@ async def test_lost_home_and_failed_backup_need_attention_with_their_commands(pa
     problems = page.locator(".problems")
     await expect(problems).to_contain_text(MARKUP)
     await agents.set_state("w1", NodeState.DOWN)
-    await expect(page.locator("tbody tr", has_text="db")).to_contain_text("0/1")
+    await expect(page.locator("tbody").first.locator("tr", has_text="db")).to_contain_text("0/1")
     await expect(problems).to_contain_text("db.1 waits for its data")
     await expect(problems.locator("code").first).to_have_text("pyswarm volume restore data --node-is-off")
     await problems.get_by_role("link", name="data").click()

@@ -1,6 +1,7 @@
 """Deletes the images and the build cache that pyswarm has put on this node, when their disk is short of space."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from pathlib import Path
@@ -13,6 +14,8 @@ from worker.task_errors import TaskError, TemporaryError
 SHORT, ENOUGH = 0.75, 0.7
 """The used shares of a disk at which the clean-up begins and ends. Both are below that of a finding."""
 CHECK_SECONDS = 10.0
+PIECE_IN_USE_SECONDS = 600
+"""A client may still want to build from a piece of a context that it has sent or asked for within this time."""
 _LONGEST_PAUSE = 600.0
 _RESPONSE_SECONDS = 30.0
 
@@ -30,6 +33,7 @@ class Cleaner:
     """`folder` returns a folder on the images' disk. `ask` asks the leader for the names of the needed images.
 
     `blobs` is the folder of the cluster's images. The request also lets the leader delete old builds there.
+    `pieces`, on the same disk, has the files of the contexts of builds.
     """
 
     def __init__(
@@ -37,11 +41,13 @@ class Cleaner:
         images: LocalImages,
         folder: Callable[[], Awaitable[Path]],
         blobs: Path,
+        pieces: Path,
         ask: Callable[[], Awaitable[Collection[str]]],
     ) -> None:
         self._images = images
         self._folder = folder
         self._blobs = blobs
+        self._pieces = pieces
         self._ask = ask
         self._pause = CHECK_SECONDS
         self._wake = asyncio.Event()
@@ -58,6 +64,8 @@ class Cleaner:
                     await self._wake.wait()
             self._wake.clear()
             try:
+                if is_short(self._pieces):
+                    await asyncio.to_thread(self._delete_pieces)
                 folder = folder or await self._folder()
                 if is_short(folder) or is_short(self._blobs):
                     await self.clean(folder)
@@ -65,6 +73,12 @@ class Cleaner:
                 log.info("the clean-up of images was interrupted", reason=str(error) or "no leader has responded")
             is_futile = is_short(self._blobs) or (folder is not None and is_short(folder))
             self._pause = min(2 * self._pause, _LONGEST_PAUSE) if is_futile else CHECK_SECONDS
+
+    def _delete_pieces(self) -> None:
+        for piece in self._pieces.glob("*"):
+            with suppress(FileNotFoundError):
+                if piece.stat().st_mtime < time.time() - PIECE_IN_USE_SECONDS:
+                    piece.unlink()
 
     async def clean(self, folder: Path) -> None:
         """Delete what is unused and not needed, oldest first, until the folder's disk has enough space."""

@@ -43,6 +43,7 @@ class ImageService:
     def __init__(
         self,
         folder: Path,
+        build_pieces: Path,
         images: LocalImages,
         layers: SyncedLayers,
         credentials: Credentials,
@@ -65,7 +66,7 @@ class ImageService:
         self._endpoint = Endpoint(self.store, self._fetcher)
         self._copies = EngineCopies(images, self._endpoint, self._changed.set)
         self._holder = Holder(self.store, self._fetcher, self._orders, self._changed.set)
-        self._cleaner = Cleaner(images, layers.folder, folder, self._ask_for_needed)
+        self._cleaner = Cleaner(images, layers.folder, folder, build_pieces, self._ask_for_needed)
         self._clean_ups = 0
         self._needed_images: asyncio.Future[Collection[str]] = loop.create_future()
 

@@ -1,7 +1,8 @@
 """`node upgrade`: brings the client's version to the nodes through SSH, one at a time."""
 
+import io
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, redirect_stdout
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import version as installed_version
@@ -187,7 +188,8 @@ class _Upgrade:
         wait_until("not all services are back", partial(self._why_incomplete, complete))
         if was_drained and (spread := [name for name, replicas in complete.items() if replicas > 1]):
             report("rebalancing")  # else the next drain could stop all tasks of a service at once
-            self.ctx.invoke(rebalance, services=tuple(spread), max_unavailable=1, quiet=True)
+            with redirect_stdout(io.StringIO()):
+                self.ctx.invoke(rebalance, services=tuple(spread), max_unavailable=1, quiet=True)
         report("healthy" if step.is_outdated or was_drained else f"has {self.version} already")
 
     def _unlock_key(self) -> str:

@@ -3,13 +3,15 @@
 import base64
 import json
 import os
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from core.docker.oci import Descriptor, architecture_name
-from core.errors import FailedPrecondition, Unavailable
+from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.executors import DOCKER, executor_of
 from pyswarm.client.connection import Client
 from pyswarm.client.images.inputs import Inputs, read_small_file
@@ -55,7 +57,13 @@ class ClientBuilder:
         return self._docker.architecture
 
     def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None, output: Output) -> Built:
-        image_id = self._docker.build(recipe, inputs.sources, inputs.tags, output)
+        begin = time.monotonic()
+        try:
+            image_id = self._docker.build(recipe, inputs.sources, inputs.tags, output)
+        finally:
+            if not self._client.is_remote:  # this machine's engine is then that of a node
+                with suppress(PyswarmError):  # a daemon before version 0.4 lacks the call
+                    self._client.post(f"{BUILDS}/local", {"Seconds": time.monotonic() - begin})
         if known is None or image_id in known:
             return Built(image_id, [])
         progress, sizes = self._start_progress(), stored_sizes(self._client)

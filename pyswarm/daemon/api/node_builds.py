@@ -19,15 +19,13 @@ from core.files import make_private_folder, write_all
 from pyswarm.common.builds.docker import Docker, Output
 from pyswarm.common.builds.listing import MAX_SIZE, parse_listing, write_folder
 from pyswarm.common.builds.recipe import Recipe, Sources
-from pyswarm.daemon.config import BUILD_TIMES
-from worker.images.cleaning import is_short
+from pyswarm.daemon.config import BUILD_PIECES, BUILD_TIMES
+from worker.images.cleaning import PIECE_IN_USE_SECONDS
 from worker.images.store import CHUNK, BlobStore
 
 MAX_PIECE = 64 << 20
 _KEPT_SECONDS = 14 * 24 * 3600
 _KEPT_BYTES = 2 * MAX_SIZE
-_IN_USE_SECONDS = 600
-"""A client may still want to build from a piece that it has sent or asked for within this time."""
 _RELEASE_SECONDS = 1.0
 """BuildKit records the last use of its cache shortly after the end of a build."""
 
@@ -52,7 +50,7 @@ class NodeBuilds:
     """Runs one build at a time, because a manager has other work. All files are in `folder`."""
 
     def __init__(self, folder: Path, engine_url: str) -> None:
-        self.pieces = BlobStore(folder / "pieces")
+        self.pieces = BlobStore(folder / BUILD_PIECES)
         self._work = folder / "work"
         self._times = folder / BUILD_TIMES
         self._engine_url = engine_url
@@ -86,15 +84,15 @@ class NodeBuilds:
         newest = sorted(used_at, key=used_at.__getitem__, reverse=True)
         totals = accumulate(sizes[digest] for digest in newest)
         surplus = [digest for digest, total in zip(newest, totals, strict=True) if total > kept_bytes]
-        self.pieces.discard(surplus, now - _IN_USE_SECONDS)
+        self.pieces.discard(surplus, now - PIECE_IN_USE_SECONDS)
         self.pieces.discard(newest, now - _KEPT_SECONDS)
         self.pieces.empty_trash()
 
     def _build(self, docker: Docker, job: Job, blobs: BlobStore, output: Output) -> tuple[str, list[Descriptor]]:
         shutil.rmtree(self._work, ignore_errors=True)
         with ExitStack() as stack:
-            stack.callback(lambda: self.remove_pieces(0 if is_short(self._work.parent) else _KEPT_BYTES))
-            stack.callback(self._record, time.time())
+            stack.callback(self.remove_pieces)
+            stack.callback(self.record, time.time())
             stack.callback(shutil.rmtree, self._work, ignore_errors=True)
             try:
                 make_private_folder(self._work)
@@ -111,8 +109,8 @@ class NodeBuilds:
                 raise FailedPrecondition(f"cannot write to {self._work}: {error.strerror}") from None
         return image_id, [image.manifest for image in images]
 
-    def _record(self, begin: float) -> None:
-        """Record when a build has run, so that the node's clean-up recognises its cache in the engine."""
+    def record(self, begin: float) -> None:
+        """Record that a build has run until now, so that the node's clean-up recognises its cache in the engine."""
         with suppress(OSError):
             make_private_folder(self._times)
             (self._times / f"{begin:.3f}_{time.time() + _RELEASE_SECONDS:.3f}").touch()

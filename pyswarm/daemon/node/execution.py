@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from identity.credentials import Credentials
-from pyswarm.daemon.config import BUILD_TIMES, DaemonConfig
+from pyswarm.daemon.config import BUILD_PIECES, BUILD_TIMES, DaemonConfig
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node.volumes import VolumeServices
 from worker.agent import Agent
@@ -54,7 +54,15 @@ class Execution:
     ) -> None:
         port = BulkPort(credentials, state.relay_socket)
         layers = SyncedLayers(state.synced_layers(config.executor), backend.layers)
-        self.images = ImageService(state.blobs, backend.images, layers, credentials, port, lambda: agent().connected)
+        self.images = ImageService(
+            state.blobs,
+            state.builds / BUILD_PIECES,
+            backend.images,
+            layers,
+            credentials,
+            port,
+            lambda: agent().connected,
+        )
         self.volumes = VolumeServices(
             backend,
             state,

@@ -12,7 +12,6 @@ from manager.server import recovery
 from manager.state.store import View
 from manager.storage import targets
 from manager.storage.volumes.advice import time_of
-from manager.storage.volumes.commands import check_url
 from manager.storage.volumes.recovery import target_of
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.leader import snapshots
@@ -81,7 +80,6 @@ async def _reading(state: StateDir) -> AsyncIterator[None]:
 
 
 async def _open(state: StateDir, request: RecoveryRequest) -> Repository:
-    check_url(request.url)
     url = f"{request.url.rstrip('/')}/{targets.CLUSTER_REPOSITORY}"
     repository = Repository(url, request.credentials, state.restic_cache)
     try:

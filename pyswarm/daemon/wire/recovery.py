@@ -3,6 +3,7 @@
 from core.model import HostPath, Image
 from core.settings.routes import is_router
 from manager.queries.nodes import hostname_of
+from manager.storage.volumes.commands import check_url
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.node_api import RecoveryPlan, RecoveryRequest
@@ -22,6 +23,7 @@ def read_recovery(body: object) -> RecoveryRequest:
         advertise_addr=fields.text("AdvertiseAddr"),
     )
     fields.refuse_others()
+    check_url(request.url)
     return request
 
 

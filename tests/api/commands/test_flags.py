@@ -45,6 +45,9 @@ ONLY_PYSWARM = {
     "--image-cache",
     "--release-policy",
     "--release-history",
+    "--log-limit",
+    "--backup",
+    "--backup-check",
 }
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}
@@ -60,6 +63,8 @@ ONLY_PYSWARM_IN = {
     | CANARY_FLAGS
     | WORKLOAD_FLAGS
     | {"--no-cron", "--no-autoscale", "--no-canary", "--route-add", "--route-rm"},
+    "service logs": {"--grep"},
+    "node rm": {"--drain", "--ssh"},
     "node update": {"--move-volumes", "--detach"},
     "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks", "--executor"},
     "swarm join": {"--executor"},

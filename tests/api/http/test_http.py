@@ -19,7 +19,16 @@ BASE = "http://docker/v1.44"
 SPEC = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
 UNTESTED = {"/_ping", "/version", "/info", "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/unlock", "/networks"}
 UNTESTED |= {"/networks/{ref}/connect", "/networks/{ref}/disconnect", "/networks/prune"}
-UNTESTED |= {"/networks/{ref}", "/networks/create", "/events", "/secrets/create", "/configs/create", "/pyswarm/restore"}
+UNTESTED |= {
+    "/networks/{ref}",
+    "/networks/create",
+    "/events",
+    "/secrets/create",
+    "/configs/create",
+    "/pyswarm/restore",
+    "/pyswarm/recovery",
+    "/pyswarm/recovery/plan",
+}
 """Paths that `test_node_outside_a_cluster_refuses_calls_that_need_a_manager` omits. Most of them need no manager."""
 PASSED_ON = tuple(f"/{noun}" for noun in NOUNS)
 

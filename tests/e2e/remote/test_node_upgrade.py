@@ -1,5 +1,6 @@
 """`node upgrade`, `node rm --drain` and `recover --ssh` on Debian machines with systemd."""
 
+import shutil
 import subprocess
 import sys
 from importlib.metadata import version
@@ -12,13 +13,14 @@ from tests.support.lab.cluster import SERVE, fetch
 from tests.support.lab.load import load_on
 from tests.support.servers.repositories import CREDENTIALS
 from tests.support.servers.versions import RELEASE_0_3, unpack
-from tests.support.system.new_machines import laptop, machines
+from tests.support.system.new_machines import LOCK, laptop, machines
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3000)]
 
 __all__ = ["laptop", "machines"]
 VERSION = version("pyswarm-orchestrator")
+OLD = "0.3.0.dev0"
 NODES = ("m1", "m2", "m3", "w1")
 WEB = ("--name", "web", "--publish", "8080:80", "--stop-grace-period", "1s", "--no-resolve-image")
 
@@ -26,7 +28,8 @@ WEB = ("--name", "web", "--publish", "8080:80", "--stop-grace-period", "1s", "--
 def released_client(folder: Path) -> str:
     """Install version 0.3.0 beside this one's libraries, and return its command."""
     pip = (sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--target", folder / "installed")
-    subprocess.run([*pip, unpack(RELEASE_0_3, folder / "source")], check=True)
+    shutil.copy(LOCK, source := unpack(RELEASE_0_3, folder / "source"))  # the archive has none
+    subprocess.run([*pip, source], check=True)
     program = folder / "pyswarm"
     program.write_text(f'#!/bin/sh\nPYTHONPATH={folder}/installed exec {sys.executable} -P -m pyswarm "$@"\n')
     program.chmod(0o755)
@@ -37,9 +40,8 @@ def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines,
     for name in NODES:
         machine = machines.new(name)
         machine.run("docker", "import", "-", "app", input=built_from_busybox())
-        # Version 0.3.0 has other libraries.
-        download = (sys.executable, "-m", "pip", "download", "-q", "--no-deps", "-d", machine.disk / "srv/wheels")
-        subprocess.run([*download, "-r", unpack(RELEASE_0_3, tmp_path / "lock") / "requirements.lock"], check=True)
+        download = (sys.executable, "-m", "pip", "download", "-q", "-d", machine.disk / "srv/wheels")
+        subprocess.run([*download, "-c", LOCK, "jsonschema"], check=True)  # only version 0.3.0 needs it
     own, laptop.program = laptop.program, released_client(tmp_path)
     laptop.pyswarm("init", "--ssh", "root@m1", "--autolock", "--dispatcher-heartbeat", "2s")
     laptop.pyswarm("node", "add", "--role", "manager", "root@m2", "vagrant@m3")
@@ -57,14 +59,14 @@ def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines,
         ]
 
     unknown = laptop.run("node", "upgrade")
-    assert (unknown.exit, "cannot log in to w1" in unknown.stderr, versions()) == (1, True, ["0.3.0"] * 4)
+    assert (unknown.exit, "cannot log in to w1" in unknown.stderr, versions()) == (1, True, [OLD] * 4)
     tasks, wheels = shown("{{.ID}}", "service", "ps", "web"), machines.all["m3"].disk / "srv/wheels"
     with load_on([(machines.addresses[name], 8080) for name in NODES]) as load:
         wheels.rename(wheels.with_name("later"))
         failed = laptop.run("node", "upgrade", *(f"root@{name}" for name in NODES))
         print(failed.stderr)
         assert (failed.exit, "The upgrade has stopped at m3" in failed.stderr) == (1, True)
-        assert versions() == ["0.3.0", VERSION, "0.3.0", "0.3.0"]
+        assert versions() == [OLD, VERSION, OLD, OLD]
         assert "different versions" in laptop.pyswarm("-H", "ssh://root@m2", "node", "ls").stderr
         wheels.with_name("later").rename(wheels)
         print(laptop.pyswarm("node", "upgrade").stderr)

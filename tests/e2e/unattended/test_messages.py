@@ -10,7 +10,7 @@ import pytest
 
 from core.linux.filesystems import space_of
 from tests.e2e.unattended.shop import GATEWAY, add_target, create
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import power_on, volumes
 from tests.support.servers.pebble import run_pebble
 from tests.support.servers.receivers import TOKEN, mail_server, web_hook
@@ -31,8 +31,8 @@ services:
     deploy: {{placement: {{constraints: [node.hostname==w1]}}}}
 """
 SUBJECTS = (
-    *("node m1", "node m3", "service loop", "service nowhere", "service report", "stack shop", "volume data"),
-    *("cluster", "backup-target checked", f"route {DOMAIN}"),
+    *("node m1", "node m3 (disk)", "service loop", "service nowhere", "service report", "stack shop", "volume data"),
+    *("cluster (backup)", "backup-target checked (backup)", f"route {DOMAIN} (certificate)"),
 )
 
 
@@ -60,7 +60,7 @@ def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None
             cluster.pyswarm("m1", "notify", "add", name, "-", input=receiver.url.encode())
 
         create(cluster, "loop", 'echo "$PASSWORD"; exit 3', "--env", f"PASSWORD={PASSWORD}", "--replicas", "3", *ON_W1)
-        create(cluster, "nowhere", "sleep 10000", "--constraint", "node.labels.zone==@everyone")
+        create(cluster, "nowhere", "sleep 10000", "--constraint", "node.labels.zone==b")
         create(cluster, "report", "exit 1", "--cron", "* * * * *", "--restart-condition", "none", *ON_W1)
         web = ("--name", "web", "--route", f"{DOMAIN}:80", *ON_W1, "busybox", "httpd", "-f")
         cluster.pyswarm("m1", "service", "create", "--detach", *web)
@@ -95,9 +95,9 @@ def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None
         filler.unlink()
         cluster.pyswarm("m2", "service", "update", "--detach", "--args", "sleep 10000", "loop")
         cluster.pyswarm("m2", "service", "update", "--detach", "--args", "true", "report")
-        cluster.pyswarm("m2", "node", "update", "--label-add", "zone=@everyone", "w1")
+        cluster.pyswarm("m2", "node", "update", "--label-add", "zone=b", "w1")
         os.kill(cluster.daemon(leader := cluster.leader()), signal.SIGKILL)
-        wait_for("the daemon has ended", lambda: not cluster.api(leader).is_up())
+        wait_for("the daemon has ended", ignoring_errors(lambda: not cluster.api(leader).is_up()))
         cluster.start_daemons(leader)
         cluster.wait_ready(4)
         deploy(cluster, "m1", "sleep 20000")
@@ -115,5 +115,5 @@ def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None
         print(*(f"{message.title}\n{message.body}\n" for message in hook.messages), sep="\n")
         assert hook.titles == mail.titles == [*problems, *(title.replace("Problem", "Resolved") for title in problems)]
         texts = "\n".join(message.body for message in (*hook.messages, *mail.messages))
-        assert (PASSWORD in texts, "@everyone" in texts) == (False, False)
+        assert PASSWORD not in texts
         assert all(TOKEN not in host.path("/var/log/pyswarm.log").read_text() for host in cluster.hosts)

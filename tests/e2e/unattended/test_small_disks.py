@@ -39,7 +39,7 @@ def test_disks_stay_below_the_limit_and_five_releases_can_be_restored(tmp_path: 
         cluster.form(*SLOW_HEARTBEAT, "--release-history", "5")
         m1, fullest = cluster.host("m1"), dict.fromkeys(("m1", "w1", "w2"), 0.0)
         own = b"FROM busybox\nRUN echo own >/own\n"
-        m1.run("env", "DOCKER_BUILDKIT=1", "docker", "build", "-t", "own", "-", input=own)
+        m1.run("env", "DOCKER_BUILDKIT=1", "/usr/bin/docker", "build", "-t", "own", "-", input=own)
         create(
             cluster,
             "talker",
@@ -51,15 +51,14 @@ def test_disks_stay_below_the_limit_and_five_releases_can_be_restored(tmp_path: 
         for number in range(1, DEPLOYMENTS + 1):
             (tmp_path / "www/index.html").write_text(str(number))
             (tmp_path / "www/data").write_bytes(os.urandom(LAYER))
-            m1.run(
-                PYSWARM, "stack", "deploy", "--detach=false", "-c", str(tmp_path / "compose.yml"), "shop", timeout=300
-            )
+            flags = ("--detach=false", "--builder", "node" if number % 2 else "client", "-c", f"{tmp_path}/compose.yml")
+            m1.run(PYSWARM, "stack", "deploy", *flags, "shop", timeout=300)
             fullest = {name: max(most, share(cluster, name)) for name, most in fullest.items()}
         print(f"the highest shares: {fullest}")
         assert max(fullest.values()) < 0.85
         assert fullest["m1"] > 0.7, "the deployments are too small for this test"
         assert not [item for item in status(cluster)[1]["Findings"] if item["Code"] == "disk"]
-        rebuilt = m1.run("env", "DOCKER_BUILDKIT=1", "docker", "build", "--progress=plain", "-", input=own)
+        rebuilt = m1.run("env", "DOCKER_BUILDKIT=1", "/usr/bin/docker", "build", "--progress=plain", "-", input=own)
         assert (b"CACHED" in rebuilt.stderr, bool(m1.run("docker", "images", "-q", "own").stdout)) == (True, True)
 
         # A rollback is a release too, and the oldest one then leaves the history.

@@ -92,7 +92,7 @@ async def test_oldest_images_are_deleted_until_there_is_room_and_none_without_th
             raise response
         return response
 
-    cleaner = cleaning.Cleaner(images, None, Path(), ask)
+    cleaner = cleaning.Cleaner(images, None, Path(), Path(), ask)
     with pytest.raises(TimeoutError):
         await cleaner.clean(Path())
     assert len(images.present) == 4

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import time
 from functools import cache
 from pathlib import Path
 
@@ -17,6 +18,8 @@ from pyswarm.daemon.api.node_builds import MAX_PIECE, Folder, Job, NodeBuilds
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.fields import Fields
+
+_LONGEST_BUILD = 24 * 3600
 
 
 async def missing(request: web.Request) -> web.Response:
@@ -35,6 +38,15 @@ async def upload(request: web.Request) -> web.Response:
 async def prune(request: web.Request) -> web.Response:
     """Remove the pieces that no build has used in the last ten minutes."""
     await asyncio.to_thread((await _builds(request)).remove_pieces, 0)
+    return done(204)
+
+
+async def note_local(request: web.Request) -> web.Response:
+    """Record that a client on this machine has just built for `Seconds`, so that the node may delete that cache."""
+    seconds = Fields(await read_body(request)).number("Seconds")
+    if not 0 < seconds <= _LONGEST_BUILD:
+        raise InvalidArgument(f"Seconds must be above 0, and at most {_LONGEST_BUILD}")
+    (await _builds(request)).record(time.time() - seconds)
     return done(204)
 
 

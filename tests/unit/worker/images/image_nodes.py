@@ -59,7 +59,9 @@ class ImageNode:
         self._engine = Engine("unix:///none")
         images = DockerImages(self._engine, self.folder.with_name("pulls"), self.folder.with_name("builds"))
         layers = SyncedLayers(self.folder.with_name("layers.json"), PodmanLayers(Podman(self.folder / "none")))
-        self.service = ImageService(self.folder, images, layers, credentials, port, lambda: self.is_connected)
+        self.service = ImageService(
+            self.folder, self.folder.with_name("pieces"), images, layers, credentials, port, lambda: self.is_connected
+        )
         self.store = self.service.store
         self.running = asyncio.create_task(self.service.run())
 

@@ -83,15 +83,16 @@ class Catalog:
                     try:
                         self._images[entry.id] = await self._read(entry.id)
                     except TaskError:
-                        if entry.id not in self._deleting:
+                        if self._version is not None and entry.id in self._entries:  # else it may have been deleted
                             raise
         return None
 
     async def delete(self, image_id: str) -> None:
         self._deleting.add(image_id)
         try:
-            # Without --no-prune, podman would also delete a nameless parent, which a container may use.
-            await self._podman.run("rmi", "--force", "--ignore", "--no-prune", image_id)
+            async with self._reading:  # `podman images` fails if an image vanishes meanwhile
+                # Without --no-prune, podman would also delete a nameless parent, which a container may use.
+                await self._podman.run("rmi", "--force", "--ignore", "--no-prune", image_id)
         finally:
             self._version = None
             self._deleting.remove(image_id)

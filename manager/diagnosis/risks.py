@@ -9,6 +9,7 @@ from dataclasses import replace
 from core.docker.images import engine_name, reference_of
 from core.ids import IdSource
 from core.model import BackupTarget, Node, NodeState, Notifier, Reachability, Service, Task, TaskState, Volume
+from core.settings.labels import TRIAL
 from core.settings.routes import is_router
 from core.settings.volumes import BackupState
 from core.versions import FORMER_HEARTBEAT
@@ -40,6 +41,10 @@ _NO_TARGET = Remedy("create a backup target first", "pyswarm volume target creat
 
 def risks_of(tx: Transaction, managers: Sequence[Node], ids: IdSource, now: int) -> Iterator[Finding]:
     """Yield the risks. `tx` is a copy of the store. `managers` have the reachability that the leader sees."""
+    if tx.cluster is not None and TRIAL in tx.cluster.spec.labels:
+        message = "this cluster is the trial of a recovery: deploy nothing here, and schedule no backups"
+        yield Finding(Code.BACKUP, Severity.NOTE, message, subject=CLUSTER)
+        return
     yield from about(CLUSTER, _precautions(tx, now))
     voters = {node.id: node.manager.reachability is Reachability.REACHABLE for node in managers if node.manager}
     nodes = [node for node in tx.nodes() if node.status.state is not NodeState.DOWN]
@@ -129,10 +134,10 @@ def _newest_copy(view: View, volume: Volume) -> tuple[int, str]:
 
 
 def _serving_tasks(view: View, node: Node) -> dict[str, list[Task]]:
-    """Return the node's running tasks by the id of their service, without jobs and sidecars."""
+    """Return the node's live tasks by the id of their service, without jobs and sidecars."""
     found: dict[str, list[Task]] = {}
     for task in view.tasks_of_node(node.id):
-        if is_live(task) and is_running(view, task) and task.job_iteration is None and task.main is None:
+        if is_live(task) and task.job_iteration is None and task.main is None:
             found.setdefault(task.service_id, []).append(task)
     return found
 
@@ -154,13 +159,13 @@ def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding) ->
         remedy = "to avoid this, run a second task on another node"
         return Finding(Code.INTERRUPTION, Severity.NOTE, "", remedy, command=command, services=(name,))
     waiting = [task for task in next_tasks if task.status.state < TaskState.ASSIGNED]
-    cause = replace(quorum, message="") if quorum.is_problem else _why_unreplaced(view, service, lost, waiting)
+    cause = _pinned(view, lost) or (
+        replace(quorum, message="") if quorum.is_problem else _why_unreplaced(view, service, lost, waiting)
+    )
     return replace(cause, code=Code.FEWER_TASKS if has_others or moved else Code.OUTAGE, services=(name,))
 
 
-def _why_unreplaced(view: View, service: Service, lost: Sequence[Task], waiting: Sequence[Task]) -> Finding:
-    if not lost[0].slot:
-        return _gap(Code.OUTAGE, "no other node runs this global service", "add a node that suits it", _ADD_NODE)
+def _pinned(view: View, lost: Sequence[Task]) -> Finding | None:
     claims = [claim for task in lost for member in (task, *tasks_beside(view, task)) for claim in member.volumes]
     volumes = [volume for claim in claims if (volume := view.get(Volume, claim.volume_id))]
     if volume := next((volume for volume in volumes if policy_of(view, volume.labels).waits), None):
@@ -170,6 +175,12 @@ def _why_unreplaced(view: View, service: Service, lost: Sequence[Task], waiting:
             return _gap(Code.OUTAGE, message, *_backups(view, "pyswarm volume update", name))
         command = f"pyswarm volume restore --node-is-off {'' if kind == 'backup' else '--from standby '}{name}"
         return Finding(Code.OUTAGE, Severity.NOTE, message, "if the node does not come back", command=command)
+    return None
+
+
+def _why_unreplaced(view: View, service: Service, lost: Sequence[Task], waiting: Sequence[Task]) -> Finding:
+    if not lost[0].slot:
+        return _gap(Code.OUTAGE, "no other node runs this global service", "add a node that suits it", _ADD_NODE)
     if waiting:
         return _gap(Code.OUTAGE, main_reason(waiting), "add a node that suits it", _ADD_NODE)
     if any(is_live(view.task(task.id) or task) for task in lost):

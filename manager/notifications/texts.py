@@ -8,7 +8,7 @@ from core.settings.labels import STACK
 from core.text import printable
 from core.words import shortened
 from manager.notifications.causes import Problem
-from manager.queries.finding import Finding, SubjectKind
+from manager.queries.finding import Finding, Severity, SubjectKind
 from manager.queries.nodes import hostname_of
 from manager.state.store import View
 from manager.storage.volumes.advice import age_of
@@ -22,11 +22,19 @@ _MENTION = re.compile(r"(?<=@)(?=everyone|here|channel|room|all\b)|(?<=<@)")
 
 
 def of_problem(view: View, problem: Problem) -> Notification:
-    paragraphs = dict.fromkeys(_paragraph(view, finding) for finding in problem.findings)
-    first = problem.findings[0]
+    first, paragraphs = problem.findings[0], list[str]()
+    for finding in problem.findings:
+        # A service's finding about its volume quotes that of the volume.
+        if not any(earlier in finding.message for earlier in paragraphs):
+            paragraphs.append(_paragraph(view, finding))
+    broken = {name for item in problem.findings[1:] if item.severity is Severity.ERROR for name in item.services}
+    if affected := sorted(broken - set(first.services)):
+        paragraphs.insert(0, f"Affected services: {', '.join(affected)}")
     is_of_service = first.subject is not None and first.subject.kind is SubjectKind.SERVICE
     more = f"pyswarm service explain {first.services[0]}" if is_of_service else "pyswarm status"
-    return _message(f"Problem: {problem.title}", "\n\n".join((*paragraphs, f"Details and remedies: {more}")))
+    return _message(
+        f"Problem: {problem.title}", "\n\n".join((*dict.fromkeys(paragraphs), f"Details and remedies: {more}"))
+    )
 
 
 def of_end(alert: Alert, now: int) -> Notification:

@@ -3,7 +3,7 @@
 Call the functions only while no manager runs on this node. They block the calling thread.
 """
 
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import partial
 from itertools import accumulate
@@ -15,6 +15,7 @@ from core.errors import FailedPrecondition
 from core.ids import new_id
 from core.model import (
     Availability,
+    BackupSnapshot,
     Certificate,
     Cluster,
     Image,
@@ -26,16 +27,19 @@ from core.model import (
     Release,
     Role,
     Router,
+    Secret,
     Service,
     Task,
     Volume,
 )
+from core.settings.labels import TRIAL
 from core.settings.volumes import BACKUP, STANDBY
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.control.nodes import forget_node
+from manager.control.secrets_and_configs import add_version
 from manager.queries.nodes import hostname_of
 from manager.state.backup import BlobData, read_copy
 from manager.state.log_keys import with_log_key
@@ -160,7 +164,15 @@ def _labels_of_nodes(view: View) -> tuple[NodeSpec, ...]:
     return tuple(spec for spec, total in zip(specs, totals, strict=True) if total <= _MOST_LABELS)
 
 
-def recover(tx: Transaction, url: str, credentials: bytes, at: int, volumes: Set[str], is_trial: bool) -> None:
+def recover(
+    tx: Transaction,
+    url: str,
+    credentials: bytes,
+    at: int,
+    volumes: Mapping[str, Sequence[BackupSnapshot]],
+    is_trial: bool,
+    now: int,
+) -> None:
     """Adapt the state of a backup of the time `at` (ns), which was read from `url`. Request restores of `volumes`.
 
     The target gets this URL and these credentials, because its server may have moved, or its keys may be new.
@@ -171,24 +183,29 @@ def recover(tx: Transaction, url: str, credentials: bytes, at: int, volumes: Set
         backup = replace(target.cluster_backup, data_at=at, error="", failures=0)
         tx.update(replace(target, spec=replace(target.spec, url=url), cluster_backup=backup))
         if (secret := tx.secret_by_name(target.spec.secret)) is not None:
-            tx.update(replace(secret, spec=replace(secret.spec, data=credentials)))
+            add_version(tx, Secret, secret.id, credentials, new_id(), keep_services=True)
     for volume in tx.all(Volume):
         if volume.spec.name in volumes:
-            tx.update(awaiting_restore(volume))
+            tx.update(awaiting_restore(volume, volumes[volume.spec.name], now))
     if is_trial:
         _make_passive(tx)
 
 
 def _make_passive(tx: Transaction) -> None:
-    """Remove all that would start tasks, order certificates, send messages or write to a target."""
+    """Remove all that would start tasks, order certificates, send messages or write to a target.
+
+    The volumes get new ids. Otherwise, the real cluster could later take the trial's copies for its own data.
+    """
     for kind in (Service, Release, Router, Certificate, Notifier):
         for item in tx.all(kind):
             tx.delete(kind, item.id)
     for volume in tx.all(Volume):
         labels = {**volume.spec.labels, BACKUP: "off", STANDBY: "off"}
-        tx.update(replace(volume, spec=replace(volume.spec, labels=labels)))
+        tx.delete(Volume, volume.id)
+        tx.create(replace(volume, id=new_id(), spec=replace(volume.spec, labels=labels)))
     cluster = _cluster(tx)
-    tx.update(replace(cluster, spec=replace(cluster.spec, backup="", backup_check=0)))
+    spec = replace(cluster.spec, backup="", backup_check=0, labels={**cluster.spec.labels, TRIAL: "true"})
+    tx.update(replace(cluster, spec=spec))
 
 
 def _cluster(view: View) -> Cluster:

@@ -135,7 +135,8 @@ class RecoveryRequest:
 @dataclass(frozen=True, slots=True)
 class VolumeBackup:
     volume: Volume
-    newest: BackupSnapshot | None = None
+    snapshots: Sequence[BackupSnapshot] = ()
+    """Oldest first."""
     error: str = ""
     """Why its repository cannot be read."""
 

@@ -1,9 +1,11 @@
 """Restores the volumes of a cluster that was recovered without its nodes, as soon as nodes can take them."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
+from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.model import Node, TransferStep, Volume, VolumeTransfer
+from core.model import BackupSnapshot, Node, TransferStep, Volume, VolumeTransfer
 from core.model.volumes import LATEST
 from core.settings.volumes import RESTIC, settings_of
 from manager.queries.bindings import used_together
@@ -18,11 +20,23 @@ def target_of(volume: Volume) -> str:
     return volume.backup.place or (plan.target if plan is not None else "")
 
 
-def awaiting_restore(volume: Volume) -> Volume:
-    """Return the volume without a home, so that no task starts with it, whatever its placement is."""
-    backup = replace(volume.backup, run_id="", place=target_of(volume))
-    homeless = homes.next_generation(volume, None, has_data=True)
-    return replace(homeless, hostname=volume.hostname, transfer=None, backup=backup, awaits_restore=True)
+def awaiting_restore(volume: Volume, snapshots: Sequence[BackupSnapshot], now: int) -> Volume:
+    """Return the volume without a home, so that no task starts with it, whatever its placement is.
+
+    `snapshots` are those in its repository, if that could be read. A node may have any later generation than the
+    backup knows, also from an earlier recovery, and would take it for the restored data. So the time gives the next.
+    """
+    known = tuple(snapshots[-runs.MAX_SNAPSHOTS :]) or volume.snapshots
+    data_at = max((item.at for item in known if item.tag == volume.data_tag), default=0)
+    return replace(
+        homes.next_generation(volume, None, has_data=True),
+        generation=max(volume.generation + 1, now // SECOND),
+        hostname=volume.hostname,
+        transfer=None,
+        snapshots=known,
+        backup=replace(volume.backup, run_id="", place=target_of(volume), data_at=data_at),
+        awaits_restore=True,
+    )
 
 
 def restore(tx: Transaction, volume: Volume, restore_id: str, now: int) -> int | None:

@@ -76,7 +76,7 @@ def list_notifiers(client: Client, filters: tuple[tuple[str, str], ...], templat
 
 
 def _row(notifier: api.Notifier) -> Row:
-    is_heartbeat, status = notifier["Spec"]["Heartbeat"], "nothing sent yet"
+    is_heartbeat, status = notifier["Spec"]["Heartbeat"], "not used yet, except for tests"
     if "Error" in notifier:
         status = f"failing: {notifier['Error']}"
     elif "SentAt" in notifier:

@@ -7,6 +7,7 @@ import click
 from core.settings.volumes import MOVE_ON_DRAIN
 from core.words import pluralize
 from pyswarm.cli.node.listing import nodes_argument
+from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import LABEL, Choice, mapping
@@ -64,6 +65,7 @@ def update(
         print_drain(client, node_id, volumes)
     if volumes and move_volumes and not detach:
         wait_for_drain(client, volumes)
+        print_text(f"The old copies on {volumes[0]['Hostname']} are deleted after 24 hours.")
 
 
 def change_labels(labels: dict[str, str], add: tuple[str, ...], remove: tuple[str, ...], noun: str) -> dict[str, str]:

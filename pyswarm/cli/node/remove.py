@@ -1,19 +1,20 @@
 """`node rm`, and with `--drain` all steps that take a running node out of the cluster."""
 
-import sys
-from contextlib import ExitStack, closing, redirect_stdout
+from contextlib import ExitStack, closing
 from functools import partial
 
 import click
 
 from core.errors import FailedPrecondition
-from pyswarm.cli.node.change import read_node, set_role, update, why_not_empty
+from core.settings.volumes import MOVE_ON_DRAIN
+from pyswarm.cli.node.change import read_node, set_role, update_node, why_not_empty
 from pyswarm.cli.node.listing import nodes_argument
 from pyswarm.cli.node.logins import Logins, hostname
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.host import context_name
 from pyswarm.cli.volume.notes import print_lost
+from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.contexts import Contexts
 from pyswarm.client.errors import fail_if
@@ -76,13 +77,20 @@ def _take_out(ctx: click.Context, node: api.Node, address: SshAddress | None) ->
             logins.node_at(address, [node])
         host = logins.host_of(node, "Give its address with --ssh.")
         print_text(f"{name}: draining", err=True)
-        with redirect_stdout(sys.stderr):
-            ctx.invoke(update, reference=node_id, availability="drain", move_volumes=True, label_add=(), label_rm=())
+        volumes = volumes_on(ctx.obj, node_id)
+        update_node(ctx.obj, node_id, _drain_with_volumes)
+        if volumes:
+            wait_for_drain(ctx.obj, volumes)
         wait_until("the drain has not ended", partial(why_not_empty, ctx.obj, node_id))
         _demote(ctx, node, host.address)
         print_text(f"{name}: leaving", err=True)
         wait_until(f"{name} cannot leave", partial(_leave, host))
     wait_until(f"{name} has left, but is not down", lambda: _state_unless_down(read_node(ctx.obj, node_id)))
+
+
+def _drain_with_volumes(node: api.Node) -> bool:
+    node["Spec"] |= {"Availability": "drain", "Labels": {**(node["Spec"].get("Labels") or {}), MOVE_ON_DRAIN: "true"}}
+    return True
 
 
 def _demote(ctx: click.Context, node: api.Node, address: SshAddress | None) -> None:
@@ -103,8 +111,13 @@ def _demote(ctx: click.Context, node: api.Node, address: SshAddress | None) -> N
 
 def _leave(host: NodeHost) -> str:
     """Leave without force, which the daemon refuses while it is a manager or has the last copy of an image."""
-    if (host.shell.swarm() or {}).get("LocalNodeState") != "inactive":
-        host.shell.output(*host.shell.pyswarm("leave"))
+    if (host.shell.swarm() or {}).get("LocalNodeState") == "inactive":
+        return ""
+    done = host.shell.run(*host.shell.pyswarm("leave"))
+    if done.returncode:
+        return done.stderr.strip() or "the command has failed"
+    for warning in done.stderr.splitlines():  # about the data that stays on the host
+        print_text(f"{host.address.host}: {warning}", err=True)
     return ""
 
 

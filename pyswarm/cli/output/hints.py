@@ -7,7 +7,9 @@ import re
 import shlex
 
 _COMMAND = re.compile(
-    r"(?<![^\s`])pyswarm (?=(?:config|image|network|node|secret|service|stack|task|volume) [a-z]|(?:ca|update) --)"
+    r"(?<![^\s`])pyswarm (?=(?:config|image|network|node|notify|secret|service|stack|task|volume) [a-z]"
+    r"|(?:ca|update) --|(?:backup|status)(?:`|$))",
+    re.MULTILINE,
 )
 """Matches commands for the whole cluster. Others, such as `pyswarm leave`, are meant for a certain node."""
 _flags: list[str] = []

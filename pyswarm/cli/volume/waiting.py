@@ -32,7 +32,6 @@ def wait_for_drain(client: Client, volumes: Sequence[api.Volume]) -> None:
     """Wait until the volumes of a drained node have moved. `volumes` were read before the drain."""
     progress = DrainProgress(volumes, _repeat_failed_moves(client, volumes))
     wait_for_reports(lambda: progress.report({volume["Name"]: volume for volume in client.get(VOLUMES)}))
-    print_text(f"The old copies on {volumes[0]['Hostname']} are deleted after 24 hours.")
 
 
 def run_on_target(client: Client, reference: str, action: Literal["backup", "check"]) -> None:

@@ -201,7 +201,7 @@ class NewNode:
     def _how_to_leave(self) -> str:
         return (
             f"To remove its tasks and state, run `{self.address.ssh_command} pyswarm leave --force` as root. If "
-            "the only manager of that cluster, this deletes all its services and secrets."
+            "it is the only manager of that cluster, this deletes all its services and secrets."
         )
 
     def _refusal(self, reason: str) -> FailedPrecondition:

@@ -54,17 +54,19 @@ async def recover(config: DaemonConfig, state: StateDir, request: RecoveryReques
         own = BlobStore(state.blobs)
         for path in blobs:
             await asyncio.to_thread(own.adopt, f"sha256:{path.name}", path)
-    restored = {item.volume.spec.name for item in plan.volumes if request.with_volumes and (item.newest or item.error)}
+    restored = {item.volume.spec.name: item.snapshots for item in plan.volumes if item.snapshots or item.error}
+    now = WallClock().now()
     adapt = partial(
         recovery.recover,
         url=request.url,
         credentials=request.credentials,
         at=plan.snapshot.at,
-        volumes=restored,
+        volumes=restored if request.with_volumes else {},
         is_trial=request.is_trial,
+        now=now,
     )
     credentials = await asyncio.to_thread(
-        recovery.start_from, store, set(own.sizes()), state.raft, str(address), address.host, WallClock().now(), adapt
+        recovery.start_from, store, set(own.sizes()), state.raft, str(address), address.host, now, adapt
     )
     return Member(config, state, membership, credentials, save_membership(state, membership, credentials))
 
@@ -85,6 +87,8 @@ async def _open(state: StateDir, request: RecoveryRequest) -> Repository:
     try:
         await repository.open()
     except ResticError as error:
+        if error.fault is Fault.PASSWORD:
+            raise VolumeError("the password is wrong: correct RESTIC_PASSWORD in the file of --credentials") from None
         if error.fault is Fault.MISSING:
             raise VolumeError(
                 f"{url} does not exist: give the URL of the target of `pyswarm update --backup`"
@@ -109,7 +113,7 @@ async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repo
 
     async def backup_of(volume: Volume) -> VolumeBackup:
         async with limit:
-            return await _newest_backup(state, request, contents.store, volume)
+            return await _backups_of(state, request, contents.store, volume)
 
     volumes = sorted((item for item in contents.store.all(Volume) if not item.removed), key=lambda item: item.spec.name)
     answers = await asyncio.gather(*(_answers(addr, root) for addr in contents.managers))
@@ -122,7 +126,7 @@ def _newest_of_each(found: list[BackupSnapshot]) -> list[BackupSnapshot]:
     return sorted({*found[-10:], *{item.tag: item for item in found}.values()}, key=lambda item: item.at)
 
 
-async def _newest_backup(state: StateDir, request: RecoveryRequest, view: View, volume: Volume) -> VolumeBackup:
+async def _backups_of(state: StateDir, request: RecoveryRequest, view: View, volume: Volume) -> VolumeBackup:
     """Ask the repository, because the volume may have newer backups than the cluster."""
     target, own = view.named(BackupTarget, target_of(volume)), targets.cluster_plan(view)
     secret = view.secret_by_name(target.spec.secret) if target is not None else None
@@ -137,7 +141,7 @@ async def _newest_backup(state: StateDir, request: RecoveryRequest, view: View, 
     try:
         repository = Repository(url, credentials, state.restic_cache)
         await repository.open()
-        return VolumeBackup(volume, next(reversed(await repository.snapshots()), None))
+        return VolumeBackup(volume, await repository.snapshots())
     except VolumeError as error:
         is_new = isinstance(error, ResticError) and error.fault is Fault.MISSING and not volume.snapshots
         return VolumeBackup(volume, error="" if is_new else str(error))

@@ -41,9 +41,9 @@ def show_plan(plan: RecoveryPlan) -> api.RecoveryPlan:
             {
                 "Name": item.volume.spec.name,
                 "Hostname": item.volume.hostname,
-                "Size": item.newest.size if item.newest else 0,
+                "Size": item.snapshots[-1].size if item.snapshots else 0,
                 "Error": item.error,
-                **omit_zero(At=optional_time(item.newest.at if item.newest else 0)),
+                **omit_zero(At=optional_time(item.snapshots[-1].at if item.snapshots else 0)),
             }
             for item in plan.volumes
         ],

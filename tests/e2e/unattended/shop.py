@@ -5,12 +5,12 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.support.lab.cluster import CONFIG, Cluster
+from tests.support.lab.cluster import CONFIG, HOST_NETWORK, Cluster
 from tests.support.servers.repositories import CREDENTIALS, new_repository
 
 GATEWAY = str(CONFIG.subnet[1])
 """This machine's address in the lab's network."""
-QUICK = ("--network", "host", "--stop-grace-period", "0s", "--restart-delay", "1s")
+QUICK = ("--stop-grace-period", "0s", "--restart-delay", "1s")
 
 
 def add_target(cluster: Cluster, folder: Path, *repositories: str) -> Path:
@@ -24,6 +24,7 @@ def add_target(cluster: Cluster, folder: Path, *repositories: str) -> Path:
 
 
 def create(cluster: Cluster, name: str, script: str, *flags: str) -> None:
+    flags += () if "--publish" in flags else HOST_NETWORK
     cluster.pyswarm(
         "m1", "service", "create", "--detach", "--name", name, *QUICK, *flags, "busybox", "sh", "-c", script
     )

@@ -32,7 +32,7 @@ def test_problem_is_reported_and_a_lost_cluster_comes_back(tmp_path: Path) -> No
         assert "the cause" in cluster.pyswarm("m1", "service", "logs", "loop")
         code, shown = status(cluster)
         assert (code, hook.heartbeats > 0) == (3, True)
-        assert any(risk["Code"] == "outage" and "db" in risk["Services"] for risk in shown["Risks"])
+        assert any(risk["Code"] == "outage" and "db" in risk.get("Services", ()) for risk in shown["Risks"])
         cluster.pyswarm("m1", "service", "rm", "loop")
         assert TOKEN not in cluster.host("m1").path("/var/log/pyswarm.log").read_text()
 
@@ -66,7 +66,7 @@ def back_up(cluster: Cluster, target: Path) -> Path:
     cluster.pyswarm("m1", "update", "--backup", "offsite every=1d keep=2")
     cluster.pyswarm("m1", "volume", "update", "--backup", "offsite every=1d", "data")
     cluster.pyswarm("m1", "backup")
-    cluster.pyswarm("m1", "exec", "db", "sh", "-c", "echo newer than the cluster backup >/data/row")
+    cluster.pyswarm("m1", "exec", "db", "sh", "-c", "echo old >/data/row")
     cluster.pyswarm("m1", "volume", "backup", "data", check=False)  # no other node can confirm it
     return credentials
 
@@ -81,14 +81,15 @@ def check_recovery(cluster: Cluster, target: Path, credentials: Path) -> None:
     assert (cluster.api("m2").get("/services"), cluster.containers("m2", all=True)) == ([], [])
     assert cluster.host("m2").path("/var/lib/docker/volumes/data/_data/row").exists()
     cluster.pyswarm("m2", "leave", "--force")
-    cluster.host("m2").run("docker", "volume", "rm", "data")
     assert fingerprint(target) == before
 
+    cluster.pyswarm("m1", "exec", "db", "sh", "-c", "echo newer than the trial >/data/row")
+    cluster.pyswarm("m1", "volume", "backup", "data", check=False)
     cluster.host("m1").destroy()
     waiting = cluster.pyswarm("m2", *recover, check=False)
     assert "the restore of volume data waits" in waiting, "m2 lacks the label"
     cluster.pyswarm("m2", "node", "update", "--label-add", "disk=ssd", "m2")
     cluster.wait_running("db", 1, "m2")
-    assert cluster.pyswarm("m2", "exec", "db", "cat", "/data/row") == "newer than the cluster backup\n"
+    assert cluster.pyswarm("m2", "exec", "db", "cat", "/data/row") == "newer than the trial\n"
     assert volumes(cluster, "m2")["data"]["Hostname"] == "m2"
     assert json.loads(cluster.pyswarm("m2", "volume", "target", "inspect", "offsite"))[0]["ClusterBackup"]["DataAt"]

@@ -11,8 +11,6 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
-SLEEP = "sleep 10000"
-
 
 def counts(cluster: Cluster, manager: str) -> dict[str, int]:
     services = cluster.api(manager).get("/services", {"status": True})
@@ -36,18 +34,23 @@ def test_each_loss_costs_what_status_has_predicted() -> None:
             "large": (3, ("--replicas", "3", "--reserve-memory", str(memory * 6 // 10))),
             "also-large": (1, ("--reserve-memory", str(memory * 6 // 10))),
             "everywhere": (4, ("--mode", "global")),
-            "host-port": (4, ("--replicas", "4", "--publish", "mode=host,published=8080,target=8080")),
+            "host-port": (4, ("--replicas", "4", "--publish", "mode=host,published=8080,target=80")),
         }
         for name, (_, flags) in services.items():
-            create(cluster, name, SLEEP, *flags)
+            create(cluster, name, "httpd -f -p 80" if "--publish" in flags else "sleep 10000", *flags)
         full, seen = {name: count for name, (count, _) in services.items()}, set()
         for victim in ("m1", "m2", "m3", "w1"):
             other = "m2" if victim == "m1" else "m1"
             wait_for("all tasks run", ignoring_errors(lambda other=other: counts(cluster, other) == full), 120)
-            wait_for("nothing needs attention", lambda other=other: status(cluster, other)[0] == 0, 120)
+            wait_for(
+                "all managers answer", lambda other=other: "Unreachable" not in cluster.pyswarm(other, "node", "ls")
+            )
             risks = [risk for risk in status(cluster, other)[1]["Risks"] if risk["Subject"].get("Name") == victim]
             predicted = {
-                name: risk["Code"] for risk in risks if risk["Code"] != "interruption" for name in risk["Services"]
+                name: risk["Code"]
+                for risk in risks
+                if risk["Code"] != "interruption"
+                for name in risk.get("Services", ())
             }
             assert "the quorum holds" in [risk["Message"] for risk in risks]
 

@@ -12,9 +12,11 @@ from manager.diagnosis.cluster import merged, of_objects
 from manager.notifications.causes import Problem, problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import MOST_QUEUED, next_message, of_notifiers, record_attempt, with_news
-from manager.queries.finding import subject_of
+from manager.queries.finding import Code, Finding, Severity, subject_of
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+
+BROKEN = Finding(Code.FAILURES, Severity.ERROR, "it fails")
 
 
 class Watched(VolumeCluster):
@@ -66,7 +68,8 @@ def test_lost_node_gives_one_message_for_its_services_and_volumes(cluster):
     assert cluster.watch(60) == []
     cluster.set_state("a", NodeState.DOWN)
     assert cluster.watch(900) == ["Problem: node a"]
-    assert "volume data is on a" in cluster.received[0].body
+    assert cluster.received[0].body.startswith("Affected services: db, web")
+    assert cluster.received[0].body.count("volume data is on a") == 1
     cluster.set_state("a", NodeState.READY)
     cluster.follow()
     assert cluster.watch(900) == ["Resolved: node a"]
@@ -107,10 +110,10 @@ def test_receiver_that_is_down_is_a_finding_and_gets_its_messages_later(cluster)
 
 
 def test_many_problems_give_a_summary_and_a_full_queue_says_what_it_has_dropped(cluster):
-    cluster.enqueue({f"key{number}": Problem(f"service s{number}") for number in range(11)})
+    cluster.enqueue({f"key{number}": Problem(f"service s{number}", findings=[BROKEN]) for number in range(11)})
     assert [message.title for message in cluster.notifier.queue] == ["11 changes"]
     for number in range(MOST_QUEUED + 2):
-        cluster.enqueue({f"more{number}": Problem("service s")})
+        cluster.enqueue({f"more{number}": Problem("service s", findings=[BROKEN])})
     assert "3 earlier messages had to be dropped" in next_message(cluster.notifier).body
 
 

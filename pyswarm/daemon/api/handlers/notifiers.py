@@ -27,7 +27,7 @@ async def create(request: web.Request) -> web.Response:
     if not spec.is_heartbeat and (error := await delivery.check_url(spec.url)):
         raise InvalidArgument(
             f"apprise cannot use this URL ({error}): write it like mailtos://USER:PASSWORD@HOST or "
-            "ntfys://HOST/TOPIC, and a web hook like jsons://HOST/PATH"
+            "ntfys://HOST/TOPIC, and a web hook like jsons://HOST/PATH, or without TLS json://HOST/PATH"
         )
     return json_response(api.Created(ID=await cluster.create_object(Notifier(spec=spec), new_request_id())), status=201)
 

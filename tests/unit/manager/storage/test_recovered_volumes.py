@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import NodeSpec, NodeVolumes, Placement, Role, Service, VolumeAction
+from core.model import BackupSnapshot, NodeSpec, NodeVolumes, Placement, Role, Service, VolumeAction
 from core.model import VolumeJobKind as Job
 from manager.dispatcher.nodes import register
 from manager.server.recovery import recover, with_first_node
@@ -28,9 +28,11 @@ class Lost(VolumeCluster):
         back_up(self)
 
     def recover(self, hostname: str, is_trial: bool = False) -> None:
+        newest = BackupSnapshot("bbbb", self.now + 1, tag=self.volume().data_tag)
+        listed = {"data": [*self.volume().snapshots, newest], "log": []}
         first = replace(make_node("first"), role=Role.MANAGER, description=None)
         self.write(lambda tx: with_first_node(tx, first, self.now))
-        self.write(lambda tx: recover(tx, "/moved", b"RESTIC_PASSWORD=new", self.now, {"data", "log"}, is_trial))
+        self.write(lambda tx: recover(tx, "/moved", b"RESTIC_PASSWORD=new", self.now, listed, is_trial, self.now))
         self.change_leader()
         self.connect("first", hostname)
 
@@ -77,10 +79,22 @@ def test_failed_restore_is_repeated_until_the_user_cancels_it(cluster):
 
 
 def test_trial_has_no_service_and_makes_no_backup(cluster):
+    real_id = cluster.volume().id
     cluster.recover("spare", is_trial=True)
+    assert cluster.volume().id != real_id
     cluster.respond(Job.RESTORE)
     cluster.follow()
     cluster.wait(30 * 24 * 3600)
     assert (list(cluster.store.all(Service)), cluster.jobs(Job.BACKUP)) == ([], [])
     assert (cluster.store.cluster.spec.backup, cluster.store.cluster.spec.backup_check) == ("", 0)
     assert cluster.volume().is_installed
+
+
+def test_each_recovery_has_a_later_generation_and_knows_the_newest_backup():
+    earlier, later = Lost(), Lost()
+    later.wait(60)
+    for cluster in (earlier, later):
+        cluster.recover("a")
+        cluster.respond(Job.RESTORE)
+    assert later.volume().generation > earlier.volume().generation
+    assert [snapshot.id for snapshot in later.volume().snapshots] == ["aaaa", "bbbb"]

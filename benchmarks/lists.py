@@ -252,7 +252,7 @@ def run(command: Sequence[str]) -> tuple[str, float, float]:
         _, status, usage = os.wait4(process.pid, 0)
         seconds = time.monotonic() - begin
         process.returncode = os.waitstatus_to_exitcode(status)
-        if process.returncode:
+        if process.returncode and not (command[-1] == "status" and process.returncode > 1):  # it has findings
             raise AssertionError(f"{' '.join(command)} failed")
         output.seek(0)
         return output.read(), seconds, usage.ru_utime + usage.ru_stime

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 
 from core.words import shortened
 
-FORMER_HEARTBEAT = "pyswarm.upgrade.heartbeat"
+FORMER_HEARTBEAT = "pyswarm.former-heartbeat"
 """The cluster's label during an upgrade: its heartbeat period (ns) before the upgrade has raised it."""
-FORMER_AVAILABILITY = "pyswarm.upgrade.availability"
+FORMER_AVAILABILITY = "pyswarm.former-availability"
 """A node's label during its reboot: its availability before the upgrade has drained it."""
 _LONGEST_LIST = 100
 """In bytes."""

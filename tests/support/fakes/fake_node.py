@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from io import BytesIO
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.ids import new_id
@@ -26,6 +26,7 @@ from pyswarm.daemon.node_api import (
     NotInSwarm,
     NotLocked,
     NotManager,
+    RecoveryRequest,
     RestoreRequest,
     SwarmLocked,
 )
@@ -110,6 +111,12 @@ class FakeNode:
         node = await self.cluster.create_cluster(cluster, "vm")
         self.local = LocalNode(node.id, node.status.addr, "active", is_manager=True)
         return node.id
+
+    async def recover(self, request: RecoveryRequest) -> NoReturn:
+        self._check_free()
+        raise FailedPrecondition("cannot read the cluster's backup: this node has no restic")
+
+    plan_recovery = recover
 
     async def leave(self, force: bool) -> list[str]:
         if self.local.state == "inactive":

@@ -43,10 +43,10 @@ async def prune(request: web.Request) -> web.Response:
 
 async def note_local(request: web.Request) -> web.Response:
     """Record that a client on this machine has just built for `Seconds`, so that the node may delete that cache."""
-    seconds = Fields(await read_body(request)).number("Seconds")
+    builds, seconds = await _builds(request), Fields(await read_body(request)).number("Seconds")
     if not 0 < seconds <= _LONGEST_BUILD:
         raise InvalidArgument(f"Seconds must be above 0, and at most {_LONGEST_BUILD}")
-    (await _builds(request)).record(time.time() - seconds)
+    builds.record(time.time() - seconds)
     return done(204)
 
 

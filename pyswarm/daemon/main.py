@@ -22,7 +22,6 @@ from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.metrics.server import MetricsServer
 from pyswarm.daemon.node.executor_choice import select_executor
 from pyswarm.daemon.node.local import LocalNodeApi
-from pyswarm.daemon.node.role import MANAGER_MODULES
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
@@ -39,7 +38,9 @@ _RESUME_POLL = 0.05
 _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
-    *MANAGER_MODULES,
+    "manager.server.manager",
+    "pyswarm.daemon.leader.backups",
+    "pyswarm.daemon.leader.notifications",
     "pyswarm.daemon.api.endpoints",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",

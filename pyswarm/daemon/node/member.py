@@ -13,6 +13,7 @@ from core.backoff import Backoff
 from core.clock import SteadyClock, WallClock
 from core.errors import PyswarmError, Unavailable
 from core.faults import Faults, Part, keep_running
+from core.late_imports import import_late
 from core.model import Role
 from core.transport.streams import Stream
 from identity.credentials import Credentials
@@ -332,15 +333,26 @@ class Member:
         )
 
     def _leader_work(self, manager: Manager) -> dict[str, Part]:
-        from pyswarm.daemon.leader.backups import BackupFolders, TargetRuns
-        from pyswarm.daemon.leader.notifications import Notifications
+        """Each part loads its module itself, so that this does not delay the manager's start."""
 
-        folders = BackupFolders(self._state.cluster_backup, self._config.socket.parent, self._state.restic_cache)
-        runs = TargetRuns(manager, self.images, self.identity.node_id, folders)
+        async def send_messages() -> None:
+            await import_late("pyswarm.daemon.leader.notifications")
+            from pyswarm.daemon.leader.notifications import Notifications
+
+            await Notifications(manager).run()
+
+        async def run_on_targets(is_check: bool) -> None:
+            await import_late("pyswarm.daemon.leader.backups")
+            from pyswarm.daemon.leader.backups import BackupFolders, TargetRuns
+
+            folders = BackupFolders(self._state.cluster_backup, self._config.socket.parent, self._state.restic_cache)
+            runs = TargetRuns(manager, self.images, self.identity.node_id, folders)
+            await (runs.check() if is_check else runs.back_up())
+
         return {
-            "the sending of messages": Notifications(manager).run,
-            "the backups of the cluster": runs.back_up,
-            "the checks of backups": runs.check,
+            "the sending of messages": send_messages,
+            "the backups of the cluster": partial(run_on_targets, False),
+            "the checks of backups": partial(run_on_targets, True),
         }
 
     async def _follow_certificate(self) -> None:

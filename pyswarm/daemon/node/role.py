@@ -21,7 +21,6 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
     from manager.server.config import Bootstrap
     from manager.server.manager import Manager
 
-MANAGER_MODULES = ("manager.server.manager", "pyswarm.daemon.leader.backups", "pyswarm.daemon.leader.notifications")
 _RETRY, _LONGEST_RETRY = 1.0, 8.0
 """The first and the longest time between attempts to change the role, in seconds."""
 _STABLE = 60.0
@@ -71,8 +70,7 @@ class ManagerRole:
 
     async def start(self) -> None:
         """Return once the manager leads a new cluster, or is a member of an existing cluster."""
-        for module in MANAGER_MODULES:
-            await import_late(module)
+        await import_late("manager.server.manager")
         manager = self._new_manager(self._bootstrap is not None)
         self._starting = manager
         try:

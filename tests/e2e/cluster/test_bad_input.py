@@ -4,9 +4,12 @@ The error must say how to repair the node. The cluster and the node's containers
 name refers to docs/internals/raft.md.
 """
 
+import base64
+import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
@@ -91,7 +94,13 @@ def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> No
     with ServiceWriter(web) as writer:
         writer.more(10)
         host.run("sh", "-c", f"cat /dev/zero > {STATE}/filler; true")
-        web.wait_for_error(leader, "No space left on device")
+
+        def has_used_its_reserve() -> bool:
+            data = base64.b64encode(os.urandom(400_000)).decode()
+            ignoring_errors(lambda: web.api(leader).post("/configs/create", {"Name": uuid4().hex, "Data": data}))()
+            return "No space left on device" in web.error(leader)
+
+        wait_for("the leader's log is full", has_used_its_reserve)
         writer.more(10)
     other = wait_for("another manager is the leader", lambda: name if (name := web.leader()) != leader else "")
     assert set(writer.acknowledged) <= {service["Spec"]["Name"] for service in web.api(other).get("/services")}

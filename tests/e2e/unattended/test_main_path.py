@@ -14,6 +14,8 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
+ROW = "/var/lib/docker/volumes/data/_data/row"
+"""`exec` would fail while a backup pauses the container."""
 CRASHES = 'test -e /seen/once && echo later || echo "the cause"; touch /seen/once; exit 3'
 
 
@@ -66,7 +68,7 @@ def back_up(cluster: Cluster, target: Path) -> Path:
     cluster.pyswarm("m1", "update", "--backup", "offsite every=1d keep=2")
     cluster.pyswarm("m1", "volume", "update", "--backup", "offsite every=1d", "data")
     cluster.pyswarm("m1", "backup")
-    cluster.pyswarm("m1", "exec", "db", "sh", "-c", "echo old >/data/row")
+    cluster.host("m1").path(ROW).write_text("old")
     cluster.pyswarm("m1", "volume", "backup", "data", check=False)  # no other node can confirm it
     return credentials
 
@@ -79,17 +81,17 @@ def check_recovery(cluster: Cluster, target: Path, credentials: Path) -> None:
     before = fingerprint(target)
     assert "the backup of " in cluster.pyswarm("m2", *recover, "--trial")
     assert (cluster.api("m2").get("/services"), cluster.containers("m2", all=True)) == ([], [])
-    assert cluster.host("m2").path("/var/lib/docker/volumes/data/_data/row").exists()
+    assert cluster.host("m2").path(ROW).exists()
     cluster.pyswarm("m2", "leave", "--force")
     assert fingerprint(target) == before
 
-    cluster.pyswarm("m1", "exec", "db", "sh", "-c", "echo newer than the trial >/data/row")
+    cluster.host("m1").path(ROW).write_text("newer than the trial")
     cluster.pyswarm("m1", "volume", "backup", "data", check=False)
     cluster.host("m1").destroy()
     waiting = cluster.pyswarm("m2", *recover, check=False)
     assert "the restore of volume data waits" in waiting, "m2 lacks the label"
     cluster.pyswarm("m2", "node", "update", "--label-add", "disk=ssd", "m2")
     cluster.wait_running("db", 1, "m2")
-    assert cluster.pyswarm("m2", "exec", "db", "cat", "/data/row") == "newer than the trial\n"
+    assert cluster.host("m2").path(ROW).read_text() == "newer than the trial"
     assert volumes(cluster, "m2")["data"]["Hostname"] == "m2"
     assert json.loads(cluster.pyswarm("m2", "volume", "target", "inspect", "offsite"))[0]["ClusterBackup"]["DataAt"]

@@ -1,6 +1,7 @@
 """The pages about volumes in a browser, with a cluster in memory."""
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -54,6 +55,12 @@ async def check_accessibility(page: Page) -> None:
 
 async def test_lost_home_and_failed_backup_need_attention_with_their_commands(page: Page, dashboard: Dashboard):
     agents = await run_database(dashboard.cluster, mount(placement="pin", backup="nas every=10s"))
+
+    def use_one_version(tx) -> None:
+        for node in list(tx.nodes()):
+            tx.update(replace(node, description=replace(node.description, version="0.3.0")))
+
+    await dashboard.cluster.write(use_one_version)
     await agents.follow_orders()
     await agents.report("w2", copies=(VolumeCopy("data", "c1", CopyKind.SET_ASIDE, MIB, agents.cluster.clock.now()),))
     await agents.follow_orders(error=MARKUP)

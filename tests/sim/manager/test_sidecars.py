@@ -17,7 +17,7 @@ def test_no_group_is_split_and_no_sidecar_is_left_behind(seed: int) -> None:
 
 
 def test_the_simulation_has_whole_groups_restarts_and_rollbacks() -> None:
-    outcomes = GroupSimulation(16).run()
+    outcomes = GroupSimulation(12).run()
     assert all(outcomes[name] for name in ("group of 3", "restart of a sidecar", "rollback of a sidecar"))
 
 

@@ -18,7 +18,7 @@ _URGENT_WARNINGS = (
     *(Code.BACKUP, Code.CERTIFICATE, Code.CRON, Code.DISK, Code.FAILING_REQUESTS, Code.FAILURES),
     *(Code.RELEASE, Code.ROLLED_BACK, Code.VOLUME),
 )
-_WITH_OWN_MESSAGE = (Code.DISK, Code.CERTIFICATE, Code.BACKUP)
+_REPORTED_SEPARATELY = (Code.DISK, Code.CERTIFICATE, Code.BACKUP)
 """Other problems of the same subject must not hide these."""
 _EFFECTS_OF_A_LOST_NODE = (Code.NODE, Code.PLACEMENT, Code.VOLUME, Code.NO_SERVERS, Code.IMAGE, Code.ROUTER, Code.CRON)
 _UNTIL_REPLACED = (Code.RELEASE, Code.ROLLED_BACK)
@@ -54,7 +54,7 @@ def problems_in(view: View, findings: Iterable[Finding], now: int) -> Problems:
         unresolved.add(key := _key(owner, finding.code, is_urgent))
         if not finding.is_problem or (not is_urgent and owner in urgent_owners):
             continue
-        urgent_owners |= {owner} if is_urgent and finding.code not in _WITH_OWN_MESSAGE else set()
+        urgent_owners |= {owner} if is_urgent and finding.code not in _REPORTED_SEPARATELY else set()
         if (cause := _lost_node(view, down, owner, finding) or _failed_release(view, owner, finding, now)) is not None:
             owner, key = cause, _key(cause, Code.NODE, True)
         topic = "" if key.endswith("/") else f" ({finding.code})"
@@ -82,7 +82,7 @@ def _owner(finding: Finding) -> Subject:
 
 
 def _key(owner: Subject, code: Code, is_urgent: bool) -> str:
-    return f"{owner.kind}/{owner.id or owner.name}/{'' if is_urgent and code not in _WITH_OWN_MESSAGE else code}"
+    return f"{owner.kind}/{owner.id or owner.name}/{'' if is_urgent and code not in _REPORTED_SEPARATELY else code}"
 
 
 def _lost_node(view: View, down: Mapping[str, Node], owner: Subject, finding: Finding) -> Subject | None:

@@ -17,6 +17,7 @@ _LAYOUT = "it only changes how a text is shown"
 ALLOWED = {
     "manager/control/remote.py": _FOREIGN,
     "manager/diagnosis/remedies.py": "the errors of tasks come from the engine, the runtime, and agents of any version",
+    "manager/notifications/texts.py": _LAYOUT,
     "manager/orchestrator/start_conditions.py": _STORED,
     "manager/orchestrator/update_status.py": _STORED,
     "manager/scheduler/advice.py": _STORED,

@@ -146,9 +146,19 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.CreateObjectRequest.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.ObjectId.FromString,
                 _registered_method=True)
+        self.UpdateObject = channel.unary_unary(
+                '/pyswarm.v1.Control/UpdateObject',
+                request_serializer=proto_dot_control__pb2.UpdateObjectRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
         self.RemoveObject = channel.unary_unary(
                 '/pyswarm.v1.Control/RemoveObject',
                 request_serializer=proto_dot_control__pb2.RemoveObjectRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
+        self.ChangeTokens = channel.unary_unary(
+                '/pyswarm.v1.Control/ChangeTokens',
+                request_serializer=proto_dot_control__pb2.ChangeTokensRequest.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.Empty.FromString,
                 _registered_method=True)
         self.CommandVolume = channel.unary_unary(
@@ -349,7 +359,19 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UpdateObject(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RemoveObject(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ChangeTokens(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -541,9 +563,19 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=proto_dot_control__pb2.CreateObjectRequest.FromString,
                     response_serializer=proto_dot_control__pb2.ObjectId.SerializeToString,
             ),
+            'UpdateObject': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateObject,
+                    request_deserializer=proto_dot_control__pb2.UpdateObjectRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
             'RemoveObject': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveObject,
                     request_deserializer=proto_dot_control__pb2.RemoveObjectRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'ChangeTokens': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeTokens,
+                    request_deserializer=proto_dot_control__pb2.ChangeTokensRequest.FromString,
                     response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
             ),
             'CommandVolume': grpc.unary_unary_rpc_method_handler(
@@ -1212,6 +1244,33 @@ class Control(object):
             _registered_method=True)
 
     @staticmethod
+    def UpdateObject(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/UpdateObject',
+            proto_dot_control__pb2.UpdateObjectRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def RemoveObject(request,
             target,
             options=(),
@@ -1227,6 +1286,33 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/RemoveObject',
             proto_dot_control__pb2.RemoveObjectRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ChangeTokens(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/ChangeTokens',
+            proto_dot_control__pb2.ChangeTokensRequest.SerializeToString,
             proto_dot_control__pb2.Empty.FromString,
             options,
             channel_credentials,

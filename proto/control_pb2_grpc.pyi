@@ -59,7 +59,9 @@ class ControlStub:
     RemoveNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
     CreateObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateObjectRequest, _control_pb2.ObjectId]
     """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
+    UpdateObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateObjectRequest, _control_pb2.Empty]
     RemoveObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]
+    ChangeTokens: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeTokensRequest, _control_pb2.Empty]
     CommandVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]
     RequestRun: _grpc.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]
     AddImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]
@@ -100,7 +102,9 @@ class ControlAsyncStub(ControlStub):
     RemoveNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CreateObject: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateObjectRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
     """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
+    UpdateObject: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateObjectRequest, _control_pb2.Empty]  # type: ignore[assignment]
     RemoveObject: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    ChangeTokens: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeTokensRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CommandVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     RequestRun: _aio.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]  # type: ignore[assignment]
     AddImage: _aio.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
@@ -272,9 +276,23 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
 
     @_abc_1.abstractmethod
+    def UpdateObject(
+        self,
+        request: _control_pb2.UpdateObjectRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
     def RemoveObject(
         self,
         request: _control_pb2.RemoveObjectRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def ChangeTokens(
+        self,
+        request: _control_pb2.ChangeTokensRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
 

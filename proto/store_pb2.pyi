@@ -88,6 +88,9 @@ class Change(_message.Message):
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
     NOTIFIER_FIELD_NUMBER: _builtins.int
+    TEAM_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    GATEWAY_FIELD_NUMBER: _builtins.int
     kind: Global___Change.Kind.ValueType
     @_builtins.property
     def cluster(self) -> _model_pb2.Cluster: ...
@@ -121,6 +124,12 @@ class Change(_message.Message):
     def release(self) -> _model_pb2.Release: ...
     @_builtins.property
     def notifier(self) -> _model_pb2.Notifier: ...
+    @_builtins.property
+    def team(self) -> _model_pb2.Team: ...
+    @_builtins.property
+    def user(self) -> _model_pb2.User: ...
+    @_builtins.property
+    def gateway(self) -> _model_pb2.Gateway: ...
     def __init__(
         self,
         *,
@@ -141,12 +150,15 @@ class Change(_message.Message):
         certificate: _model_pb2.Certificate | None = ...,
         release: _model_pb2.Release | None = ...,
         notifier: _model_pb2.Notifier | None = ...,
+        team: _model_pb2.Team | None = ...,
+        user: _model_pb2.User | None = ...,
+        gateway: _model_pb2.Gateway | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier"]  # noqa: Y015
+    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway"]  # noqa: Y015
     _WhichOneofArgType_object: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_object) -> _WhichOneofReturnType_object | None: ...
 
@@ -176,6 +188,9 @@ class StoreSnapshotRecord(_message.Message):
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
     NOTIFIER_FIELD_NUMBER: _builtins.int
+    TEAM_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    GATEWAY_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
@@ -214,6 +229,12 @@ class StoreSnapshotRecord(_message.Message):
     def release(self) -> _model_pb2.Release: ...
     @_builtins.property
     def notifier(self) -> _model_pb2.Notifier: ...
+    @_builtins.property
+    def team(self) -> _model_pb2.Team: ...
+    @_builtins.property
+    def user(self) -> _model_pb2.User: ...
+    @_builtins.property
+    def gateway(self) -> _model_pb2.Gateway: ...
     def __init__(
         self,
         *,
@@ -235,12 +256,15 @@ class StoreSnapshotRecord(_message.Message):
         certificate: _model_pb2.Certificate | None = ...,
         release: _model_pb2.Release | None = ...,
         notifier: _model_pb2.Notifier | None = ...,
+        team: _model_pb2.Team | None = ...,
+        user: _model_pb2.User | None = ...,
+        gateway: _model_pb2.Gateway | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

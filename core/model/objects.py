@@ -36,6 +36,7 @@ from core.model.status import (
     TaskStatus,
     UpdateStatus,
 )
+from core.model.teams import GatewaySpec, TeamSpec, Token, UserSpec
 from core.model.tunnels import Tunnel
 from core.model.volumes import (
     BackupCheck,
@@ -576,6 +577,38 @@ class Notifier:
     """When the receiver last accepted a message. For a heartbeat: the first of its successes in a row."""
 
 
+@dataclass(frozen=True, slots=True)
+class Team:
+    """Owns stacks by their names. Its policy binds these stacks, whoever deploys them."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: TeamSpec = field(default_factory=TeamSpec)
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """A person or a CI system that uses the gateway."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: UserSpec = field(default_factory=UserSpec)
+    tokens: tuple[Token, ...] = ()
+    subject: str = ""
+    """See `TokenChange.subject`."""
+    id_tokens: tuple[Token, ...] = ()
+    """The ID tokens that were used, and have not expired."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gateway:
+    """The settings of the managers' HTTPS port. A cluster has one such object while the gateway is enabled."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: GatewaySpec = field(default_factory=GatewaySpec)
+
+
 StoreObject = (
     Cluster
     | Node
@@ -593,4 +626,7 @@ StoreObject = (
     | Certificate
     | Release
     | Notifier
+    | Team
+    | User
+    | Gateway
 )

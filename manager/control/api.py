@@ -27,6 +27,7 @@ from core.model import (
     ServiceSpec,
     StoreObject,
     Task,
+    TokenChange,
     UpdateOrder,
     VolumeCommand,
 )
@@ -205,7 +206,15 @@ class LeaderApi(Protocol):
         """
         ...
 
+    async def update_object(self, item: StoreObject) -> None:
+        """Give the object with the id and the version of `item` its spec."""
+        ...
+
     async def remove_object(self, kind: Kind, ref: str) -> None: ...
+
+    async def change_tokens(self, change: TokenChange) -> None:
+        """Add and remove tokens of a user. Raises Unauthenticated if the user or a removed token is missing."""
+        ...
 
     async def command_volume(self, command: VolumeCommand) -> None:
         """Store a user's command for the volume with this name or id. The nodes execute it later."""

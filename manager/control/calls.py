@@ -56,6 +56,8 @@ class LeaderCalls:
     create_network = LeaderCall(Api.create_network, REPEATABLE, pb.CreateNetworkRequest, model.Network)
     remove_network = LeaderCall(Api.remove_network, WRITE, pb.GetRequest, pb.Empty)
     create_object = LeaderCall(Api.create_object, REPEATABLE, pb.CreateObjectRequest, pb.ObjectId)
+    update_object = LeaderCall(Api.update_object, WRITE, pb.UpdateObjectRequest, pb.Empty)
+    change_tokens = LeaderCall(Api.change_tokens, WRITE, pb.ChangeTokensRequest, pb.Empty)
     remove_object = LeaderCall(Api.remove_object, WRITE, pb.RemoveObjectRequest, pb.Empty)
     command_volume = LeaderCall(Api.command_volume, WRITE, pb.CommandVolumeRequest, pb.Empty)
     request_run = LeaderCall(Api.request_run, REPEATABLE, pb.RequestRunRequest, pb.Empty)

@@ -38,6 +38,7 @@ from core.model import (
     ServiceSpec,
     StoreObject,
     Task,
+    TokenChange,
     UpdateOrder,
     Volume,
     VolumeCommand,
@@ -88,6 +89,7 @@ from manager.state.version_skew import check_kind, too_new_error
 from manager.storage import targets
 from manager.storage.volumes import commands
 from manager.streams.watch import Changes, Selector, Watches
+from manager.teams import users
 from proto import streams_pb2
 from raft import Member
 
@@ -391,6 +393,17 @@ class Control:
     async def create_object(self, item: StoreObject, request_id: bytes) -> str:
         check_kind(type(item), self._members(), self._store)
         return await self._create(type(item), getattr(item, "spec", None), request_id)
+
+    async def update_object(self, item: StoreObject) -> None:
+        writes = writes_of(type(item))
+        if (update := writes.update) is None:
+            raise InvalidArgument(f"this call cannot change a {STORED[type(item)].noun}")
+        writes.validate(getattr(item, "spec", None))
+        await self._replicator.update(lambda tx: update(tx, item))
+
+    async def change_tokens(self, change: TokenChange) -> None:
+        now = self._clock.now()
+        await self._replicator.update(lambda tx: users.change_tokens(tx, change, now))
 
     async def remove_object(self, kind: Kind, ref: str) -> None:
         check_kind(kind, self._members(), self._store)

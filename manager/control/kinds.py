@@ -14,6 +14,7 @@ from core.model import (
     Certificate,
     Cluster,
     Config,
+    Gateway,
     HostPath,
     Image,
     Network,
@@ -25,6 +26,8 @@ from core.model import (
     Service,
     StoreObject,
     Task,
+    Team,
+    User,
     Volume,
 )
 from manager.control import filters, networks, objects, secrets_and_configs
@@ -36,17 +39,24 @@ from manager.control.validation.checks import check_size
 from manager.notifications import notifiers
 from manager.routing.certificates import commands as certificates
 from manager.state.store import STORED, Transaction, View
-from manager.state.store.kinds import without_key, without_private_keys, without_router_keys, without_url
+from manager.state.store.kinds import (
+    without_client_secret,
+    without_key,
+    without_private_keys,
+    without_router_keys,
+    without_url,
+)
 from manager.storage import targets
 from manager.storage.paths import commands as paths
 from manager.storage.volumes import commands
+from manager.teams import gateway, teams, users
 
 T = TypeVar("T", bound=StoreObject)
 
 
 @dataclass(frozen=True)
 class Writes:
-    """How `create_object` and `remove_object` change one kind."""
+    """How `create_object`, `update_object` and `remove_object` change one kind."""
 
     validate: Callable[[Any], None]
     """Checks a spec without the state of the cluster."""
@@ -54,6 +64,8 @@ class Writes:
     """Takes the new id and the spec."""
     remove: Callable[[Transaction, str], None]
     """Takes a user's reference."""
+    update: Callable[[Transaction, Any], None] | None = None
+    """Takes the object with its new spec."""
 
 
 @dataclass(frozen=True)
@@ -68,13 +80,17 @@ class ControlKind(Generic[T]):
 
 
 def _checked_writes(
-    kind: type[T], check_new: Callable[[View, Any], None], check_unused: Callable[[View, T], None] | None = None
+    kind: type[T],
+    check_new: Callable[[View, Any], None],
+    check_unused: Callable[[View, T], None] | None = None,
+    may_change: bool = False,
 ) -> Writes:
     """Return the writes of a kind whose objects are stored as given, and deleted at once."""
     return Writes(
         check_size,
         lambda tx, new_id, spec: objects.create(tx, kind, new_id, spec, check_new),
         lambda tx, ref: objects.remove(tx, kind, ref, check_unused),
+        (lambda tx, item: objects.update(tx, item, check_new)) if may_change else None,
     )
 
 
@@ -114,6 +130,11 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ),
     ControlKind(Release),
     ControlKind(Notifier, public=without_url, writes=_checked_writes(Notifier, notifiers.check_new)),
+    ControlKind(Team, writes=_checked_writes(Team, teams.check_spec, teams.check_unused, may_change=True)),
+    ControlKind(User, writes=_checked_writes(User, users.check_spec, may_change=True)),
+    ControlKind(
+        Gateway, public=without_client_secret, writes=_checked_writes(Gateway, gateway.check_spec, may_change=True)
+    ),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

@@ -1,9 +1,9 @@
-"""Transactions that create and remove objects of any kind."""
+"""Transactions that create, change and remove objects of any kind."""
 
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from core.errors import AlreadyExists, InvalidArgument
+from core.errors import AlreadyExists, InvalidArgument, OutOfSequence
 from core.model import StoreObject
 from manager.state.store import STORED, Transaction, View, lookup
 from manager.state.store.kinds import kind_of
@@ -18,13 +18,26 @@ def create(
 
     Raise AlreadyExists for a name that is in use.
     """
-    if is_repeated(tx, kind, new_id, spec.name):
+    item = kind(new_id, spec=spec)
+    name = STORED[kind].shown_name(item)
+    if is_repeated(tx, kind, new_id, name):
         return
+    if tx.named(kind, name) is not None:
+        raise AlreadyExists(f"{STORED[kind].noun} {name} already exists")
     if check is not None:
         check(tx, spec)
-    if tx.named(kind, spec.name) is not None:
-        raise AlreadyExists(f"{STORED[kind].noun} {spec.name} already exists")
-    tx.create(kind(new_id, spec=spec))
+    tx.create(item)
+
+
+def update(tx: Transaction, item: Any, check: Callable[[View, Any], None]) -> None:
+    """Replace the spec of the object with the id and the version of `item`. Its name cannot change."""
+    stored, old = STORED[type(item)], lookup(tx, type(item), item.id)
+    if old.meta.version != item.meta.version:
+        raise OutOfSequence
+    if stored.shown_name(old) != stored.shown_name(item):
+        raise InvalidArgument(f"a {stored.noun} cannot be renamed: create another one")
+    check(tx, item.spec)
+    tx.change(old, spec=item.spec)
 
 
 def is_repeated(view: View, kind: type[T], new_id: str, name: str) -> bool:

@@ -18,6 +18,7 @@ from core.model import (
     BackupSnapshot,
     Certificate,
     Cluster,
+    Gateway,
     Image,
     ImageHolder,
     Node,
@@ -30,6 +31,7 @@ from core.model import (
     Secret,
     Service,
     Task,
+    User,
     Volume,
 )
 from core.settings.labels import TRIAL
@@ -135,7 +137,8 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     """Replace all nodes by `first`. Delete all tasks, so that the orchestrators create new tasks.
 
     Refuse the old nodes, so that no node belongs to two clusters. The join tokens in the backup may have leaked, so
-    replace them. `first` becomes the holder of the images whose digests are all in `blobs`.
+    replace them. Drop users' tokens, which may have been revoked since. `first` becomes the holder of the images whose
+    digests are all in `blobs`.
     """
     cluster = rotate_tokens(_cluster(tx), worker=True, manager=True)
     for task in list(tx.tasks()):
@@ -147,6 +150,8 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     for node in list(tx.nodes()):
         cluster = with_removed_node(cluster, node, now)
         tx.delete(Node, node.id)
+    for user in tx.all(User):
+        tx.change(user, tokens=())
     for image in tx.all(Image):
         is_restored = all(blob.digest in blobs for blob in image.spec.blobs)
         tx.update(replace(image, holders=(ImageHolder(first.id, now),) if is_restored else ()))
@@ -196,7 +201,7 @@ def _make_passive(tx: Transaction) -> None:
 
     The volumes get new ids. Otherwise, the real cluster could later take the trial's copies for its own data.
     """
-    for kind in (Service, Release, Router, Certificate, Notifier):
+    for kind in (Service, Release, Router, Certificate, Notifier, Gateway):
         for item in tx.all(kind):
             tx.delete(kind, item.id)
     for volume in tx.all(Volume):

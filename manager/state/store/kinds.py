@@ -15,6 +15,7 @@ from core.model import (
     Certificate,
     Cluster,
     Config,
+    Gateway,
     HostPath,
     Image,
     MountType,
@@ -28,6 +29,8 @@ from core.model import (
     StoreObject,
     Task,
     TaskSpec,
+    Team,
+    User,
     Volume,
 )
 from core.model.secrets_and_configs import with_data
@@ -151,6 +154,11 @@ def without_url(notifier: Notifier) -> Notifier:
     return changed(notifier, spec=replace(notifier.spec, url=notifier.spec.url.partition(":")[0].lower()))
 
 
+def without_client_secret(gateway: Gateway) -> Gateway:
+    """Return the gateway without its OIDC secret, and with only the first byte of the terminal's files."""
+    return changed(gateway, spec=replace(gateway.spec, oidc_client_secret="", terminal=gateway.spec.terminal[:1]))
+
+
 _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(Cluster, "cluster"),
     StoredKind(
@@ -237,6 +245,15 @@ _ALL: tuple[StoredKind[Any], ...] = (
         watched=lambda release: changed(release, specs=b""),
     ),
     StoredKind(Notifier, "notifier", name=lambda notifier: notifier.spec.name, watched=without_url),
+    StoredKind(Team, "team", name=lambda team: team.spec.name, finds_prefixes=False),
+    StoredKind(
+        User,
+        "user",
+        name=lambda user: user.spec.name,
+        indexes={"token": lambda user: [token.digest for token in user.tokens]},
+        finds_prefixes=False,
+    ),
+    StoredKind(Gateway, "gateway", shown_name=lambda _: "gateway", labels=lambda _: {}, watched=without_client_secret),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pyswarm.common.api.services import *
     from pyswarm.common.api.specs import *
     from pyswarm.common.api.storage import *
+    from pyswarm.common.api.teams import *
 else:
 
     def __getattr__(name: str) -> type:

@@ -4,7 +4,7 @@ Importing this module loads the manager's modules. So the daemon imports it at t
 or a minute after its start.
 """
 
-from core.model import BackupTarget, Config, Notifier, Secret
+from core.model import BackupTarget, Config, Notifier, Secret, Team, User
 from manager.state.store import Kind
 from pyswarm.daemon.api.handlers import (
     backup,
@@ -97,6 +97,10 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/pyswarm/notifiers/create", notifiers.create),
     ("POST", "/pyswarm/notifiers/{ref}/test", notifiers.try_out),
     ("DELETE", "/pyswarm/notifiers/{ref}", objects.of[Notifier].remove),
+    *_object_routes("/pyswarm/teams", Team),
+    ("POST", "/pyswarm/teams/{ref}/update", objects.of[Team].update),
+    *_object_routes("/pyswarm/users", User),
+    ("POST", "/pyswarm/users/{ref}/update", objects.of[User].update),
     ("GET", "/pyswarm/status", explanations.list_statuses),
     ("GET", "/pyswarm/services/{ref}/explain", explanations.explain_service),
     ("GET", "/pyswarm/services/{ref}/findings", explanations.service_findings),

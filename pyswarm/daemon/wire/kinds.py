@@ -8,6 +8,7 @@ from core.model import (
     BackupTarget,
     Certificate,
     Config,
+    Gateway,
     HostPath,
     Image,
     Network,
@@ -19,6 +20,8 @@ from core.model import (
     Service,
     ServiceMode,
     StoreObject,
+    Team,
+    User,
     Volume,
 )
 from manager.state.store import STORED
@@ -26,6 +29,8 @@ from pyswarm.daemon.wire.json_types import show_time
 from pyswarm.daemon.wire.names import api_name
 from pyswarm.daemon.wire.notifiers import read_notifier_spec, show_notifier
 from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec, show_config, show_secret
+from pyswarm.daemon.wire.teams import read_team_spec, show_team
+from pyswarm.daemon.wire.users import read_user_spec, show_user
 from pyswarm.daemon.wire.volumes import read_target_spec, show_target
 
 T = TypeVar("T", bound=StoreObject)
@@ -120,5 +125,8 @@ _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Certificate, event_values=_of_certificate),
     WireKind(Release, event_values=lambda release: {"state": release.state}),
     WireKind(Notifier, Codec(read_notifier_spec, show_notifier), lambda notifier: {"error": notifier.error}),
+    WireKind(Team, Codec(read_team_spec, show_team)),
+    WireKind(User, Codec(read_user_spec, show_user), lambda user: {"grants": ",".join(user.spec.grants)}),
+    WireKind(Gateway, event_values=lambda gateway: {"host": gateway.spec.host}),
 )
 SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

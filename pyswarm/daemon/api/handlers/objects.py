@@ -1,17 +1,18 @@
-"""List, inspect, create and remove for each kind of object that has a codec in `wire.kinds`.
+"""List, inspect, create, update and remove for each kind of object that has a codec in `wire.kinds`.
 
-Only pyswarm's own kinds use `create` and `remove`, so their errors lack Docker's prefix (see `errors`).
+Only pyswarm's own kinds use `create`, `update` and `remove`, so their errors lack Docker's prefix (see `errors`).
 """
 
 from typing import Any
 
 from aiohttp import web
 
-from manager.state.store import Kind
+from core.model import Meta
+from manager.state.store import STORED, Kind
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import control, filters, new_request_id
+from pyswarm.daemon.http.request import control, filters, new_request_id, version
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.kinds import SHOWN, Codec
 
@@ -37,6 +38,14 @@ class _Handlers:
         cluster = control(request)
         item = self._kind(spec=self._codec.read_spec(await read_body(request)))
         return json_response(api.Created(ID=await cluster.create_object(item, new_request_id())), status=201)
+
+    async def update(self, request: web.Request) -> web.Response:
+        """Replace the spec of the object with this name or id. `version` is the one that the client has read."""
+        cluster, meta = control(request), Meta(version(request, STORED[self._kind].noun))
+        spec = self._codec.read_spec(await read_body(request))
+        stored = await cluster.get_object(self._kind, request.match_info["ref"])
+        await cluster.update_object(self._kind(stored.id, meta, spec))
+        return done()
 
     async def remove(self, request: web.Request) -> web.Response:
         """Remove the object with this name or id."""

@@ -1,0 +1,64 @@
+"""Shapes of teams, users, logins and the gateway."""
+
+from typing import NotRequired, TypedDict
+
+from pyswarm.common.api.base import Labels, Meta
+
+Quota = TypedDict("Quota", {"Tasks": int, "NanoCPUs": int, "MemoryBytes": int, "ImageBytes": int, "Objects": int})
+TaskLimits = TypedDict("TaskLimits", {"NanoCPUs": int, "MemoryBytes": int, "Pids": int, "LogBytes": int})
+
+
+class TeamSpec(TypedDict):
+    Name: str
+    Labels: Labels
+    Stacks: list[str]
+    Domains: list[str]
+    Ports: list[str]
+    Constraints: list[str]
+    Allow: list[str]
+    Quota: Quota
+    Limits: TaskLimits
+
+
+class Team(Meta):
+    Spec: TeamSpec
+
+
+class UserSpec(TypedDict):
+    Name: str
+    Labels: Labels
+    Grants: list[str]
+    Email: str
+    Issuer: str
+    Claims: Labels
+
+
+Token = TypedDict("Token", {"ID": str, "CreatedAt": str, "ExpiresAt": str, "Device": str, "Invitation": bool})
+
+
+class User(Meta):
+    Spec: UserSpec
+    Tokens: list[Token]
+
+
+IssuedToken = TypedDict("IssuedToken", {"Link": str, "ExpiresAt": str})
+TeamRole = TypedDict("TeamRole", {"Name": str, "Role": str, "Stacks": list[str]})
+
+
+class Login(TypedDict):
+    User: str
+    Admin: bool
+    Teams: list[TeamRole]
+    TokenID: str
+    ExpiresAt: str
+    Managers: list[str]
+    Token: NotRequired[str]
+
+
+class Gateway(TypedDict):
+    Host: str
+    Port: int
+    OIDCIssuer: str
+    OIDCClientID: str
+    HasTerminal: bool
+    Link: str

@@ -1,0 +1,48 @@
+"""Users and their tokens. Docker's API does not have them."""
+
+from time import time_ns
+
+from core.model import User, UserSpec
+from manager.teams.users import ID_LENGTH, valid_tokens
+from pyswarm.common import api
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import show_meta, show_time, sorted_by_key
+
+
+def read_user_spec(body: object) -> UserSpec:
+    fields = Fields(body)
+    spec = UserSpec(
+        fields.text("Name"),
+        fields.labels("Labels"),
+        tuple(dict.fromkeys(fields.texts("Grants"))),
+        fields.text("Email"),
+        fields.text("Issuer"),
+        fields.labels("Claims"),
+    )
+    fields.refuse_others()
+    return spec
+
+
+def show_user(user: User) -> api.User:
+    spec = user.spec
+    return {
+        **show_meta(user.id, user.meta),
+        "Spec": {
+            "Name": spec.name,
+            "Labels": sorted_by_key(spec.labels),
+            "Grants": list(spec.grants),
+            "Email": spec.email,
+            "Issuer": spec.issuer,
+            "Claims": sorted_by_key(spec.claims),
+        },
+        "Tokens": [
+            {
+                "ID": token.digest[:ID_LENGTH],
+                "CreatedAt": show_time(token.created_at),
+                "ExpiresAt": show_time(token.expires_at),
+                "Device": token.device,
+                "Invitation": token.is_invitation,
+            }
+            for token in valid_tokens(user.tokens, time_ns())
+        ],
+    }

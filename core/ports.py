@@ -4,6 +4,8 @@ MANAGER_PORT = 2377
 """The managers' port for the Raft log, agents' sessions and forwarded control calls."""
 JOINING_OFFSET = 1
 """A manager issues certificates to joining nodes at its own port plus this number."""
+GATEWAY_PORT = 2376
+"""The managers' HTTPS port for users, if the gateway is enabled."""
 RELAY_PORT = 7947
 """The port of every node for connections between relays, which forward the traffic of published ports."""
 DATA_PATH_PORT = 4789

@@ -17,13 +17,17 @@ def tls_context(bundle: PemBundle, server_side: bool) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=bundle.root.decode())
+    load_certificate(context, bundle.key + bundle.certificate)
+    return context
+
+
+def load_certificate(context: ssl.SSLContext, key_and_chain: bytes) -> None:
     # The ssl module reads keys only from files. This file is in memory and has no name, so other users cannot open it.
     descriptor = os.memfd_create("certificate", os.MFD_CLOEXEC)
     with os.fdopen(descriptor, "wb") as file:
-        file.write(bundle.key + bundle.certificate)
+        file.write(key_and_chain)
         file.flush()
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-    return context
 
 
 def verified_peer(connection: ssl.SSLObject | ssl.SSLSocket, cluster_id: str) -> NodeIdentity:

@@ -4,9 +4,8 @@ import asyncio
 import select
 from typing import Any
 
-from core.transport.streams import MAX_DATA
-
 _CHECK_SECONDS = 1.0
+_READ_LIMIT = 32 << 10
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -42,7 +41,7 @@ def take_over(transport: asyncio.Transport, former: Any, is_client: bool = False
 
     `is_client` is true for connections that this process has opened.
     """
-    reader = asyncio.StreamReader(limit=MAX_DATA)
+    reader = asyncio.StreamReader(limit=_READ_LIMIT)
     protocol = _Protocol(reader, former)
     if is_client:
         former.set_parser(_Parser(reader), None)

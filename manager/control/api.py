@@ -307,8 +307,8 @@ class ControlApi(LeaderApi, Protocol):
         """Return the findings about all objects except services."""
         ...
 
-    async def risks(self, managers: Sequence[Node]) -> list[Finding]:
-        """Return what the failure of each node would cost. `managers` have the reachability that the leader sees."""
+    async def risks(self, managers: Sequence[Node], own: View | None = None) -> list[Finding]:
+        """Return what the failure of each node would cost. For the arguments, see `risks_of`."""
         ...
 
     async def task_findings(self, ref: str) -> list[Finding]: ...

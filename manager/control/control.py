@@ -334,9 +334,9 @@ class Control:
         await self._read_barrier()
         return self._findings.of_objects(self._clock.now())
 
-    async def risks(self, managers: Sequence[Node]) -> list[Finding]:
+    async def risks(self, managers: Sequence[Node], own: View | None = None) -> list[Finding]:
         await self._read_barrier()
-        return await self._explain(lambda copy: list(risks_of(copy.tx, managers, new_id, copy.now)))
+        return await self._explain(lambda copy: list(risks_of(copy.tx, managers, new_id, copy.now, own)))
 
     async def task_findings(self, ref: str) -> list[Finding]:
         await self._read_barrier()

@@ -39,13 +39,18 @@ _ADD_NODE = "pyswarm node add root@HOST"
 _NO_TARGET = Remedy("create a backup target first", "pyswarm volume target create --secret SECRET offsite URL")
 
 
-def risks_of(tx: Transaction, managers: Sequence[Node], ids: IdSource, now: int) -> Iterator[Finding]:
-    """Yield the risks. `tx` is a copy of the store. `managers` have the reachability that the leader sees."""
+def risks_of(
+    tx: Transaction, managers: Sequence[Node], ids: IdSource, now: int, own: View | None = None
+) -> Iterator[Finding]:
+    """Yield the risks. `tx` is a copy of the store. `managers` have the reachability that the leader sees.
+
+    With `own`, the part of the store that a team sees, yield only the risks for its services and data.
+    """
     if tx.cluster is not None and TRIAL in tx.cluster.spec.labels:
         message = "this cluster is the trial of a recovery: deploy nothing here, and schedule no backups"
         yield Finding(Code.BACKUP, Severity.NOTE, message, subject=CLUSTER)
         return
-    yield from about(CLUSTER, _precautions(tx, now))
+    yield from about(CLUSTER, _precautions(tx, now) if own is None else ())
     voters = {node.id: node.manager.reachability is Reachability.REACHABLE for node in managers if node.manager}
     nodes = [node for node in tx.nodes() if node.status.state is not NodeState.DOWN]
     nodes.sort(key=lambda node: (node.id not in voters, not homed_on(tx, node.id), hostname_of(node)))
@@ -55,10 +60,10 @@ def risks_of(tx: Transaction, managers: Sequence[Node], ids: IdSource, now: int)
             message = f"only {number} of {len(nodes)} nodes were examined: first the managers, then those with data"
             yield Finding(Code.NODE, Severity.NOTE, message, subject=CLUSTER)
             return
-        lost = _serving_tasks(tx, node)
+        lost = {key: tasks for key, tasks in _serving_tasks(tx, node).items() if (own or tx).service(key)}
         budget -= _NODE_COST + sum(map(len, lost.values()))
         quorum = _quorum(voters, node.id)
-        found = [quorum, *_data(tx, node, now)]
+        found = [quorum, *_data(own or tx, node, now)]
         with rehearsal.without(node, has_quorum=not quorum.is_problem):
             costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum))]
         yield from about(subject_of_node(node), [*_joined(costs), *found])

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from core.errors import InvalidArgument
 from core.host_addresses import with_address
-from core.model import PortConfig, Protocol, RouterSpec, Service, ServiceSpec
+from core.model import Gateway, PortConfig, Protocol, RouterSpec, Service, ServiceSpec
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.settings.routes import HTTP_PORT, HTTPS_PORT, is_router
 from manager.routing.settings import routed_service, router_of
@@ -24,6 +24,7 @@ def ports_of(spec: ServiceSpec) -> tuple[PortConfig, ...]:
 def own_ports(view: View) -> Iterator[int]:
     """Yield the ports on which pyswarm itself listens."""
     yield RELAY_PORT
+    yield from (gateway.spec.port for gateway in view.all(Gateway))
     for node in view.nodes():
         if node.manager is not None:
             port = int(node.manager.addr.rpartition(":")[2])

@@ -1,5 +1,6 @@
 """Users and their tokens. The store has only the digests of tokens."""
 
+import hashlib
 import re
 from collections.abc import Iterable
 
@@ -12,6 +13,7 @@ from manager.state.store import Transaction, View
 
 INVITATION_LIFETIME = 24 * 3600 * SECOND
 TOKEN_LIFETIME = 90 * 24 * 3600 * SECOND
+LONGEST_LIFETIME = 731 * 24 * 3600 * SECOND
 MOST_USERS = 1_000
 MOST_TOKENS = 200
 """Of one user."""
@@ -40,6 +42,11 @@ def check_spec(view: View, spec: UserSpec) -> None:
             raise InvalidArgument(f"there is no team {quoted(name)}: see `pyswarm team ls`, or create it first")
     if view.named(User, spec.name) is None and len(view.all(User)) >= MOST_USERS:
         raise ResourceExhausted(f"the cluster has {MOST_USERS} users already: remove some")
+
+
+def digest_of(secret: str) -> str:
+    """Return what the store keeps of a token. Tokens are random and long, so a fast hash is enough."""
+    return hashlib.sha256(secret.encode(errors="replace")).hexdigest()
 
 
 def find_token(view: View, digest: str, now: int, is_invitation: bool = False) -> tuple[User, Token]:

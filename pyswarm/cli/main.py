@@ -63,6 +63,14 @@ _SECTIONS: dict[str, Lazy] = {
         "router": ("pyswarm.cli.router", "router", "Configure the router, and Let's Encrypt"),
         "migrate": ("pyswarm.cli.migrate", "migrate", "Migrate from a Docker Swarm on the same machines"),
     },
+    "Teams": {
+        "login": ("pyswarm.cli.access.login", "login", "Log in to a cluster with an invitation"),
+        "whoami": ("pyswarm.cli.access.login", "whoami", "Show your user and roles"),
+        "connect": ("pyswarm.cli.access.login", "connect", "Run `docker` or another tool with your login"),
+        "logout": ("pyswarm.cli.access.login", "logout", "Revoke this machine's token"),
+        "gateway": ("pyswarm.cli.access.gateway", "gateway", "Manage the HTTPS port at which users log in"),
+        "user": ("pyswarm.cli.access.user", "user", "Invite and remove users"),
+    },
     "This machine": {
         "check": ("pyswarm.cli.machine.check", "check", "Check whether this machine can join a cluster"),
         "daemon": ("pyswarm.cli.machine.daemon", "daemon", "Run the daemon in the foreground"),
@@ -84,7 +92,7 @@ _SECTIONS: dict[str, Lazy] = {
 COMMANDS: Lazy = {name: entry for section in _SECTIONS.values() for name, entry in section.items()}
 _LOCAL_COMMANDS = ("check", "daemon", "dev", "raft")
 """They act on this machine."""
-_COMMANDS_WITHOUT_DAEMON = ("completion", "context", "metrics")
+_COMMANDS_WITHOUT_DAEMON = ("completion", "context", "login", "metrics")
 
 
 class _MainGroup(Group):

@@ -1,4 +1,4 @@
-"""An HTTP client for the daemon's socket, also through SSH. It uses only the standard library, for a fast start."""
+"""An HTTP client for the daemon's socket, also through a tunnel. It uses only the standard library, to start fast."""
 
 import http.client
 import json
@@ -18,9 +18,10 @@ from pyswarm.client.errors import ApiError, CannotConnect
 from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
 from pyswarm.client.unix_http import UnixConnection
 from pyswarm.common import api
-from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE
+from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
 
 if TYPE_CHECKING:
+    from pyswarm.client.gateway.tunnel import GatewayTunnel
     from pyswarm.client.ssh.tunnel import Tunnel
 
 API_VERSION = "v1.44"
@@ -53,7 +54,12 @@ class Client:
     """
 
     def __init__(
-        self, host: "str | Tunnel", version: str = API_VERSION, *, may_prompt: bool = True, timeout: float | None = None
+        self,
+        host: "str | Tunnel | GatewayTunnel",
+        version: str = API_VERSION,
+        *,
+        may_prompt: bool = True,
+        timeout: float | None = None,
     ) -> None:
         if isinstance(host, str) and host.startswith(SCHEME):
             from pyswarm.client.ssh.tunnel import Tunnel
@@ -72,13 +78,18 @@ class Client:
 
     @property
     def is_remote(self) -> bool:
-        """Whether the daemon is reached through SSH, so that paths of this machine mean nothing to it."""
+        """Whether the daemon is reached through a tunnel, so that paths of this machine mean nothing to it."""
         return self._tunnel is not None
 
     @property
     def remote_addresses(self) -> "list[SshAddress]":
-        """The hosts of which the client uses one. The list is empty for a local daemon."""
+        """The SSH hosts of which the client uses one. The list is empty for a local daemon and for a gateway."""
         return list(self._tunnel.addresses) if self._tunnel else []
+
+    @property
+    def gateway(self) -> api.Login | None:
+        """The user and its roles, if the client uses a gateway. It logs in for them."""
+        return self._tunnel.login if self._tunnel else None
 
     @property
     def socket_path(self) -> str:
@@ -86,6 +97,8 @@ class Client:
         if self._tunnel is not None:
             return self._tunnel.open()
         scheme, separator, path = self.host.partition("://")
+        if scheme == "https":  # the address may contain a token
+            raise FailedPrecondition(f"to use a gateway, run `pyswarm login`, or put a link into {TOKEN_VARIABLE}")
         if scheme != "unix" or not separator or not path.startswith("/"):
             raise FailedPrecondition(
                 f"cannot use host {self.host!r}: write it like unix://{DEFAULT_SOCKET} or ssh://root@192.0.2.1"

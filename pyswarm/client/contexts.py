@@ -16,14 +16,19 @@ from pyswarm.common.socket_path import DEFAULT_SOCKET
 DEFAULT = "default"
 """The context of this machine's daemon. It always exists, and cannot be changed."""
 _NAME = re.compile(r"[A-Za-z0-9][\w.+-]{0,127}", re.ASCII)
+_GATEWAY = re.compile(r"https://[a-z0-9.-]+:[0-9]+")
 
 
 @dataclass(frozen=True)
 class Context:
     name: str
     hosts: tuple[str, ...]
-    """One `unix://` address, or one or more `ssh://` addresses of managers of one cluster."""
+    """One `unix://` address, one `https://` address of a gateway, or `ssh://` addresses of managers of one cluster."""
     description: str = ""
+
+    @property
+    def has_gateway(self) -> bool:
+        return self.hosts[0].startswith("https://")
 
 
 def checked_name(name: str) -> str:
@@ -37,8 +42,10 @@ def checked_name(name: str) -> str:
 
 def checked_hosts(hosts: list[str]) -> tuple[str, ...]:
     """Return the addresses in their normal form, each once. Raises InvalidArgument."""
-    if len(hosts) == 1 and hosts[0].startswith("unix:///"):
+    if len(hosts) == 1 and (hosts[0].startswith("unix:///") or _GATEWAY.fullmatch(hosts[0])):
         return (hosts[0],)
+    if any(host.startswith("https://") for host in hosts):  # a link may contain a token
+        raise InvalidArgument("`pyswarm login` makes the context for a gateway, which has no further hosts")
     if not hosts or any(host.startswith("unix://") for host in hosts):
         raise InvalidArgument("a context needs one or more hosts like ssh://root@192.0.2.1, or one like unix:///PATH")
     return tuple(dict.fromkeys(str(parse_address(host)) for host in hosts))
@@ -129,11 +136,16 @@ class Contexts:
         except FileNotFoundError:
             raise _not_found(name) from None
         self._file(name, "last").unlink(missing_ok=True)
+        self.login_file(name).unlink(missing_ok=True)
         if self.current() == name:
             self._current.unlink()
 
     def client(self, context: Context, may_prompt: bool = True) -> Client:
         """Return a client. Of several hosts, it uses a working manager, and first tries the one that was used last."""
+        if context.has_gateway:
+            from pyswarm.client.gateway.stored import stored_tunnel
+
+            return Client(stored_tunnel(self.login_file(context.name)))
         if len(context.hosts) == 1:
             return Client(context.hosts[0], may_prompt=may_prompt)
         from pyswarm.client.ssh.tunnel import Tunnel
@@ -141,6 +153,10 @@ class Contexts:
         last_host, _ = self._last(context.name)
         addresses = [parse_address(host) for host in sorted(context.hosts, key=lambda host: host != last_host)]
         return Client(Tunnel(addresses, may_prompt, partial(self._check_manager, context.name)))
+
+    def login_file(self, name: str) -> Path:
+        """Return the file with the token of a context that uses a gateway."""
+        return self._file(name, "login")
 
     def _check_manager(self, name: str, address: SshAddress, socket_path: str) -> None:
         """Raise PyswarmError unless the daemon is a working manager of the cluster that the context has used so far."""

@@ -26,6 +26,16 @@ class UnixConnection(http.client.HTTPConnection):
         return False
 
 
+def take_reusable(idle: list[UnixConnection]) -> UnixConnection | None:
+    """Remove connections from `idle` until one is still open, and return it."""
+    while idle:
+        connection = idle.pop()
+        if connection.is_reusable():
+            return connection
+        connection.close()
+    return None
+
+
 def pinged(path: str, timeout: float | None = None) -> UnixConnection | None:
     """Return a connection on which a server has responded within `timeout` seconds, or None.
 

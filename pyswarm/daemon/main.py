@@ -16,6 +16,7 @@ from core.event_loop import run_on_event_loop
 from core.faults import keep_all_running, keep_running
 from core.interpreter import tune_interpreter
 from core.late_imports import import_late
+from core.model import Gateway
 from pyswarm.daemon.api.app import make_app, make_discovery_app
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.http.server import Server
@@ -35,6 +36,7 @@ _NICENESS = -10
 _RESUME_WAIT = 10.0
 """The longest time in seconds for which the calls of tasks wait while the node's services start."""
 _RESUME_POLL = 0.05
+_GATEWAY_POLL = 1.0
 _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
@@ -42,6 +44,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.leader.backups",
     "pyswarm.daemon.leader.notifications",
     "pyswarm.daemon.api.endpoints",
+    "pyswarm.daemon.access.process",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
@@ -131,6 +134,7 @@ async def _serve(config: DaemonConfig) -> None:
         parts = {
             "the server of the tasks' sockets": lambda: _serve_tasks(state.sockets, server, discovery, node, resuming),
             "the check of the node's address": node.follow_address,
+            "the gateway": lambda: _run_gateway(node, config),
             "the loading of modules": lambda: load_remaining_modules(_LOAD_DELAY, config.executor),
         }
         tasks = [resuming, watchdog, asyncio.create_task(keep_all_running(parts))]
@@ -147,6 +151,17 @@ async def _serve(config: DaemonConfig) -> None:
             await native.stop()
         await state.sockets.close()
         state.close()
+
+
+async def _run_gateway(node: LocalNodeApi, config: DaemonConfig) -> None:
+    """Run the gateway whenever this node is a manager of a cluster that has enabled it."""
+    while True:
+        if (view := node.view()) is not None and view.all(Gateway):
+            await import_late("pyswarm.daemon.access.process")
+            from pyswarm.daemon.access.process import serve_users
+
+            await serve_users(node, config.socket.absolute().with_name(f"{config.socket.name}.gateway"))
+        await asyncio.sleep(_GATEWAY_POLL)
 
 
 def _native_server(config: DaemonConfig, node: LocalNodeApi) -> Server | None:

@@ -37,6 +37,13 @@ EXAMPLES = {
     "status": ["pyswarm status", "pyswarm status --strict --format json"],
     "notify add": ["pyswarm notify add team - < url-file", "pyswarm notify add --heartbeat watch - < url-file"],
     "node upgrade": ["pyswarm node upgrade", "pyswarm node upgrade --reboot", "pyswarm node upgrade admin@192.0.2.4"],
+    "gateway enable": ["pyswarm gateway enable ops.example.com"],
+    "user add": [
+        "pyswarm user add USER --grant deployer:shop --grant viewer:blog",
+        "pyswarm user add ci --grant deployer:shop --issuer https://gitlab.com --claim project_id=42 --claim ref=main",
+    ],
+    "login": ["pyswarm login", "pyswarm login < invitation-file"],
+    "connect": ["pyswarm connect -- docker service ls"],
     "node rm": ["pyswarm node rm --drain w1"],
     "backup": ["pyswarm backup", "pyswarm backup --passphrase-file /root/passphrase /mnt/swarm.backup"],
     "restore": ["pyswarm restore --passphrase-file /root/passphrase /mnt/swarm.backup"],

@@ -10,13 +10,13 @@ from click.core import ParameterSource
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.contexts import DEFAULT, Contexts
-from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET
+from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET, TOKEN_VARIABLE
 
 
 def context_name(ctx: click.Context) -> str:
-    """Return the name of the selected context, or an empty string if --host or its variable takes precedence.
+    """Return the name of the selected context, or an empty string if --host or a variable takes precedence.
 
-    The order is: flags, the variable of the host, the variable of the context, the stored name.
+    The order is: flags, the variables of the host, the token and the context, and the stored name.
     """
     root = ctx.find_root()
     source = root.get_parameter_source("host")
@@ -24,7 +24,7 @@ def context_name(ctx: click.Context) -> str:
         if source is ParameterSource.COMMANDLINE:
             raise InvalidArgument("--host and --context exclude each other: leave one out")
         return str(name) or DEFAULT
-    if source is not ParameterSource.DEFAULT:
+    if source is not ParameterSource.DEFAULT or os.environ.get(TOKEN_VARIABLE):
         return ""
     return os.environ.get(CONTEXT_VARIABLE) or Contexts().current()
 
@@ -39,7 +39,20 @@ def selected_client(ctx: click.Context, may_prompt: bool = True) -> Client:
     if name := context_name(ctx):
         contexts = Contexts()
         return contexts.client(contexts.get(name), may_prompt)
+    if ctx.find_root().get_parameter_source("host") is ParameterSource.DEFAULT:
+        return _client_for(os.environ[TOKEN_VARIABLE])
     return Client(ctx.find_root().params["host"], may_prompt=may_prompt)
+
+
+def _client_for(text: str) -> Client:
+    from pyswarm.client.gateway.dialer import Dialer
+    from pyswarm.client.gateway.tunnel import GatewayTunnel
+    from pyswarm.common.gateway import TOKEN, parse_link
+
+    with suppress(InvalidArgument):
+        if (link := parse_link(text)).secret.startswith(TOKEN):
+            return Client(GatewayTunnel(Dialer(link)))
+    raise InvalidArgument(f"{TOKEN_VARIABLE} must have the whole line from `pyswarm user token`, and no invitation")
 
 
 def local_client(ctx: click.Context, command: str) -> Client:
@@ -55,13 +68,14 @@ def local_client(ctx: click.Context, command: str) -> Client:
         client = selected_client(ctx)
         if not client.is_remote:
             return client
-        remote = client.remote_addresses[0]
+        remote = client
     if remote is not None:
         # The remote host may be one that `dev` simulates on this machine.
-        advice = "" if command == "dev" else f" To run it there, use `{remote.ssh_command} pyswarm {command} ...`."
+        ssh = next(iter(remote.remote_addresses), None)
+        advice = f" To run it there, use `{ssh.ssh_command} pyswarm {command} ...`." if ssh and command != "dev" else ""
         if has_flag:
             raise FailedPrecondition(f"`pyswarm {command}` acts only on the machine on which it runs.{advice}")
-        click.echo(f"NOTE: `pyswarm {command}` acts on this machine, not on {remote.host}.{advice}", err=True)
+        click.echo(f"NOTE: `pyswarm {command}` acts on this machine, not on {(ssh or remote).host}.{advice}", err=True)
     return Client(f"unix://{DEFAULT_SOCKET}")
 
 
@@ -76,6 +90,8 @@ def require_linux(what: str) -> None:
 
 def require_one_node(client: Client, command: str) -> None:
     """Raise FailedPrecondition if a command for a single node would reach any one of several."""
+    if client.is_remote and not client.remote_addresses:
+        raise FailedPrecondition(f"`pyswarm {command}` acts on one node, but a gateway leads to any manager: use SSH")
     if len(addresses := client.remote_addresses) > 1:
         raise FailedPrecondition(
             f"`pyswarm {command}` acts on one node, but the context has several hosts: name the node, as in "

@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Protocol
 
 from core.docker.oci import Descriptor, architecture_name
-from core.errors import FailedPrecondition, PyswarmError
+from core.errors import FailedPrecondition, PermissionDenied, PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.images.builders import Builder, Built, ClientBuilder, NodeBuilder
 from pyswarm.client.images.inputs import Inputs
@@ -121,17 +121,22 @@ class Building:
     def _builders(self) -> list[Builder]:
         arguments = (self._client, self._reporter.start_progress)
         own, node = ClientBuilder(*arguments), NodeBuilder(*arguments)
+        is_admin = self._client.gateway is None or self._client.gateway["Admin"]
         if self._choice == "node":
+            if not is_admin:
+                raise PermissionDenied(
+                    "only admins may build on a node, where builds run as root: use `--builder client`"
+                )
             return [_with_engine(node)]
         try:
             _ = own.architecture
         except FailedPrecondition as error:
-            if self._choice == "client":
+            if self._choice == "client" or not is_admin:
                 raise FailedPrecondition(f"this machine cannot build: {error.message}") from None
             if shutil.which("docker"):
                 self._reporter.info(f"Not using this machine's docker command: {error.message}")
             return [_with_engine(node)]
-        return [own, node] if self._choice == "auto" and node.has_engine else [own]
+        return [own, node] if self._choice == "auto" and is_admin and node.has_engine else [own]
 
     @cached_property
     def _nodes(self) -> list[str]:

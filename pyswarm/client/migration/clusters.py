@@ -50,9 +50,10 @@ def connect(client: Client, engine: str) -> Clusters:
     Raises FailedPrecondition unless both are on this machine. Secrets are read through its /proc.
     """
     if client.is_remote:
+        login = next((address.ssh_command for address in client.remote_addresses), "ssh root@MANAGER")
         raise FailedPrecondition(
             "`pyswarm migrate` must run on a machine that is a manager of both clusters: use "
-            f"`{client.remote_addresses[0].ssh_command} pyswarm migrate ...`"
+            f"`{login} pyswarm migrate ...`"
         )
     if not engine.startswith("unix:///"):
         raise FailedPrecondition(f"cannot use the engine {engine!r}: write it like unix:///var/run/docker.sock")

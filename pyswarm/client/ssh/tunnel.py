@@ -19,7 +19,7 @@ from pyswarm.client.ssh.session import (
     settings_of,
     users_control_socket,
 )
-from pyswarm.client.unix_http import UnixConnection, pinged
+from pyswarm.client.unix_http import UnixConnection, pinged, take_reusable
 
 FAILOVER_TIMEOUT = 5
 """Seconds that a host may take for each step of a connection, if there are other hosts to try."""
@@ -33,6 +33,9 @@ class Tunnel:
 
     If the login or the daemon is lost later, the next use logs in again, without prompts. Threads may share a tunnel.
     """
+
+    login = None
+    """Only a gateway has users."""
 
     def __init__(self, addresses: Sequence[SshAddress], may_prompt: bool = True, check: Check | None = None) -> None:
         self.addresses = addresses
@@ -62,11 +65,8 @@ class Tunnel:
         with self._lock:
             path = self.open()
             session = self._session
-            while self._idle:
-                connection = self._idle.pop()
-                if connection.is_reusable():
-                    return connection
-                connection.close()
+            if connection := take_reusable(self._idle):
+                return connection
         if fresh := pinged(path):
             return fresh
         with self._lock:

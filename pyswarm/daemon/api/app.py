@@ -31,17 +31,17 @@ log = logger("pyswarm.engineapi")
 
 def make_app(node: NodeApi) -> web.Application:
     """Return the application of the main socket."""
-    app = _application(node, _Dispatcher(is_discovery=False))
+    app = application(node, Dispatcher(is_discovery=False))
     app[COMMANDS] = Commands()
     return app
 
 
 def make_discovery_app(node: NodeApi) -> web.Application:
     """Return the application of the discovery socket, which refuses all calls but DISCOVERY_ROUTES."""
-    return _application(node, _Dispatcher(is_discovery=True))
+    return application(node, Dispatcher(is_discovery=True))
 
 
-class _Dispatcher:
+class Dispatcher:
     """Calls the handler of each request. It has a router of its own, because a running application cannot get routes.
 
     It begins with the routes of `start_routes`, and loads all others at the first request for another path.
@@ -86,7 +86,7 @@ class _Dispatcher:
         self._has_all_routes = True
 
 
-def _application(node: NodeApi, dispatcher: _Dispatcher) -> web.Application:
+def application(node: NodeApi, dispatcher: Dispatcher) -> web.Application:
     app = web.Application(middlewares=[show_errors], client_max_size=MAX_BODY)
     app[NODE], app[ENGINE], app[JSON_CACHE] = node, LocalEngine(node.engine_url), JsonCache()
     app.router.add_route("*", "/{path:(?s:.*)}", dispatcher.handle)

@@ -9,10 +9,8 @@ from aiohttp import web
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
     from core.model import Token
+    from manager.state.store import View
     from manager.teams.rights import Rights
-
-ADDRESS_HEADER = "Pyswarm-Client-Address"
-"""The gateway sets it in the requests with which clients log in."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,3 +23,7 @@ class Caller:
 
 
 CALLER: web.RequestKey[Caller] = web.RequestKey("user")
+LOGIN: web.RequestKey[Caller] = web.RequestKey("login")
+"""Set by a request that has issued a token to its client."""
+WHOLE_VIEW: web.RequestKey[View] = web.RequestKey("whole_view")
+"""The whole store, if the caller sees only a part. It is for findings that depend on the router or other services."""

@@ -21,7 +21,7 @@ from core.docker.images import lookup_error_code
 from core.errors import KIND_HEADER, InvalidArgument
 from core.settings.socket_mounts import container_warnings
 from pyswarm.common.http import json_response, parse_json
-from pyswarm.daemon.http.forwarding import forward_response, forwarded_headers
+from pyswarm.daemon.http.forwarding import Headers, forward_response, forwarded_headers
 from pyswarm.daemon.http.hijack import Hijack, connect_to_engine, upgrade
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.proxy.attaching import create_container
@@ -31,7 +31,7 @@ from pyswarm.daemon.remote.forwarding import CHANGED_BODY, forward, locate
 from pyswarm.daemon.remote.target import Remote
 from pyswarm.daemon.wire.fields import Fields
 from worker.engine_calls.allowed import parse_any_container_call
-from worker.engine_calls.local_engine import CREATES_CONTAINER
+from worker.engine_calls.local_engine import CREATES_CONTAINER, LocalEngine
 from worker.engine_calls.network_names import NetworkNames
 
 _BEFORE_PATH = re.compile(r"^(https?://[^/?]*)?(/v\d{1,3}\.\d{1,3}(?=/))?", re.IGNORECASE)
@@ -91,7 +91,11 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
 async def look_up_image(request: web.Request) -> web.StreamResponse:
     """Return the engine's response about an image in a registry. A refusal gets an error code."""
     path, headers = _BEFORE_PATH.sub("", request.raw_path, count=1), forwarded_headers(request.headers.items())
-    async with request.app[ENGINE].request("GET", path, request.match_info.get("version"), headers) as response:
+    return await image_in_registry(request, request.app[ENGINE], path, headers)
+
+
+async def image_in_registry(request: web.Request, engine: LocalEngine, path: str, headers: Headers) -> web.Response:
+    async with engine.request("GET", path, request.match_info.get("version"), headers) as response:
         body = await response.read()
     result = web.Response(status=response.status, body=body, headers=forwarded_headers(response.headers.items()))
     with suppress(InvalidArgument):  # the response is no JSON

@@ -27,6 +27,8 @@ class Command:
 
     id: str
     task: Task
+    user_id: str = ""
+    """The user of the gateway who has created the command."""
     description: bytes = b""
     """The description of the ended command, in the engine's JSON format."""
     stream: Stream | None = None

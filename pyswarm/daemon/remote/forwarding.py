@@ -14,6 +14,7 @@ from manager.state.store import View
 from proto.streams_pb2 import TerminalSize
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.audit import log_access
+from pyswarm.daemon.http.caller import CALLER
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.remote.commands import COMMANDS, Command
 from pyswarm.daemon.remote.target import Remote
@@ -93,7 +94,7 @@ async def forward(remote: Remote) -> web.StreamResponse:
             await command.resize(requested_size(request))
             return web.Response()
         if call.action == "start":
-            options = parse_json(await request.read() or b"{}", "the request body")
+            options = parse_json(await remote.body() or b"{}", "the request body")
             if not isinstance(options, dict) or not is_size(options.get("ConsoleSize")):
                 raise InvalidArgument("the request body must be an object, and ConsoleSize must be [HEIGHT, WIDTH]")
             if not options.get("Detach"):
@@ -106,13 +107,14 @@ async def forward(remote: Remote) -> web.StreamResponse:
 
 async def _create_command(remote: Remote) -> web.Response:
     request = remote.request
-    body = await request.read()
+    body = await remote.body()
     await _log(request, remote.call, remote.task, remote.node)
     async with remote.open(body=body) as stream:
         response = (await stream.receive()).response
         data = b"".join([data async for data in stream.data()])
     if response.status == 201:
-        request.app[COMMANDS].add(Command(json.loads(data)["Id"], remote.task))
+        user_id = request[CALLER].user_id if CALLER in request else ""
+        request.app[COMMANDS].add(Command(json.loads(data)["Id"], remote.task, user_id))
     return web.Response(status=response.status, body=data, content_type="application/json")
 
 
@@ -122,7 +124,7 @@ async def _exchange(remote: Remote) -> web.StreamResponse:
     A file is sent while the client uploads it. All other bodies are small, so they are read first.
     """
     request, is_upload = remote.request, remote.call.method == "PUT"
-    async with remote.open(more_body=is_upload, body=b"" if is_upload else await request.read()) as stream:
+    async with remote.open(more_body=is_upload, body=b"" if is_upload else await remote.body()) as stream:
         uploading = asyncio.create_task(_upload(request, stream)) if is_upload else None
         try:
             response = (await stream.receive()).response

@@ -9,6 +9,7 @@ from aiohttp import web
 from core.model import Task
 from core.transport.streams import Stream
 from proto.streams_pb2 import EngineCall, Header, StreamRequest
+from pyswarm.common.http import JSON
 from pyswarm.daemon.http.forwarding import forwarded_headers
 from pyswarm.daemon.http.request import NODE
 from pyswarm.daemon.remote.commands import Command
@@ -25,10 +26,15 @@ class Remote:
     """The node's hostname."""
     command: Command | None = None
     """The command that the call is about."""
+    checked_body: bytes | None = None
+    """If set, the engine gets it instead of the client's body, and none of the client's headers."""
+
+    async def body(self) -> bytes:
+        return await self.request.read() if self.checked_body is None else self.checked_body
 
     def open(self, **fields: Any) -> AbstractAsyncContextManager[Stream]:
         """Open a stream to the node, and send the call. `fields` are further fields of EngineCall."""
-        headers = forwarded_headers(self.request.headers.items())
+        headers = forwarded_headers((self.request.headers if self.checked_body is None else JSON).items())
         message = EngineCall(
             task_id=self.task.id,
             exec_id=self.command.id if self.command is not None else "",

@@ -17,7 +17,7 @@ def read_secret_spec(body: object) -> SecretSpec:
     return SecretSpec(
         name=fields.text("Name"),
         labels=fields.labels("Labels"),
-        data=_read_data(fields),
+        data=read_base64(fields),
         templating=_read_templating(fields),
     )
 
@@ -27,7 +27,7 @@ def read_config_spec(body: object) -> ConfigSpec:
     return ConfigSpec(
         name=fields.text("Name"),
         labels=fields.labels("Labels"),
-        data=_read_data(fields),
+        data=read_base64(fields),
         templating=_read_templating(fields),
     )
 
@@ -38,7 +38,7 @@ def read_new_data(body: object) -> tuple[bytes, bool]:
     The body is `{"Data": ..., "KeepServices": true}`.
     """
     fields = Fields(body)
-    data, keep_services = _read_data(fields), fields.flag("KeepServices")
+    data, keep_services = read_base64(fields), fields.flag("KeepServices")
     fields.refuse_others()
     return data, keep_services
 
@@ -69,11 +69,11 @@ def _show_spec(spec: SecretSpec | ConfigSpec, data: api.SecretSpec) -> api.Secre
     }
 
 
-def _read_data(fields: Fields) -> bytes:
+def read_base64(fields: Fields, key: str = "Data") -> bytes:
     try:
-        return base64.b64decode(fields.text("Data"), validate=True)
+        return base64.b64decode(fields.text(key), validate=True)
     except (binascii.Error, ValueError):
-        raise InvalidArgument("Data must be base64") from None
+        raise InvalidArgument(f"{key} must be base64") from None
 
 
 def _read_templating(fields: Fields) -> str:

@@ -28,6 +28,7 @@ from pyswarm.daemon.api.handlers.services import warnings_about
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.audit import log_change
+from pyswarm.daemon.http.caller import WHOLE_VIEW
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import NODE, control, flag, new_request_id
 from pyswarm.daemon.wire.explanation import show_findings
@@ -83,7 +84,8 @@ async def inspect(request: web.Request) -> web.Response:
         raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
     verdicts: Mapping[str, Verdict] = {}
     if release is releases[0] and release.state != State.SUCCEEDED:
-        verdicts = Judge(view, release, routing, now).verdicts()
+        whole = request.get(WHOLE_VIEW, view)
+        verdicts = Judge(whole, whole.get(Release, release.id) or release, routing, now).verdicts()
     elif release.state == State.SUCCEEDED:
         verdicts = {member.name: Verdict(Progress.DONE) for member in changed_services(release)}
     found = {name: _findings(view, release, name, verdict, now) for name, verdict in verdicts.items()}

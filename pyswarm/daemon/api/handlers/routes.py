@@ -21,6 +21,7 @@ from pyswarm.common import api
 from pyswarm.common.http import read_body
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.findings import routing_of
+from pyswarm.daemon.http.caller import WHOLE_VIEW
 from pyswarm.daemon.http.request import control, filters
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.explanation import show_findings
@@ -45,7 +46,7 @@ async def list_routes(request: web.Request) -> web.StreamResponse:
     routing, shown = await routing_of(cluster, services), []
     for start in range(0, len(services), _SERVICES_PER_STEP):
         await asyncio.sleep(0)
-        check = RouteCheck(view, routing, now)
+        check = RouteCheck(request.get(WHOLE_VIEW, view), routing, now)
         for service in services[start : start + _SERVICES_PER_STEP]:
             routes, tasks = settings_of(service.spec).routes, view.tasks_of_service(service.id)
             servers = [server for task in tasks if (server := server_of(view, task, service, routes))]

@@ -1,0 +1,1 @@
+"""The commands for the gateway, its users, and logins."""

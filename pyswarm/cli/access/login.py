@@ -1,0 +1,135 @@
+"""`login`, `logout`, `whoami` and `connect`."""
+
+import asyncio
+import getpass
+import os
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import suppress
+
+import click
+
+from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unauthenticated
+from pyswarm.cli.context import select_context
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.host import context_name
+from pyswarm.client.connection import Client
+from pyswarm.client.contexts import Context, Contexts, checked_name
+from pyswarm.client.formatting import local_time
+from pyswarm.client.gateway.ci import ID_TOKEN_VARIABLE, id_token
+from pyswarm.client.gateway.dialer import Dialer
+from pyswarm.client.gateway.stored import store_login
+from pyswarm.client.inputs.files import read_all
+from pyswarm.common import api
+from pyswarm.common.gateway import INVITATION, SECRET, parse_link
+
+
+@command(
+    "login",
+    "Log in to a cluster's gateway, and make it the current context. Paste an invitation, or send it to standard "
+    "input. A job of GitHub or GitLab gives the LINK from `pyswarm gateway inspect`, which has no secret.",
+)
+@click.argument("text", metavar="[LINK]", default="")
+@click.option("--name", help="The context's name (default: the gateway's host name).")
+@click.pass_context
+def login(ctx: click.Context, text: str, name: str | None) -> None:
+    if SECRET.search(text):
+        raise InvalidArgument("other users can read a command line: run `pyswarm login` alone, and paste the link then")
+    if text in ("", "-"):
+        is_typed = sys.stdin.isatty()
+        text = (
+            click.prompt("Invitation", hide_input=True, err=True)
+            if is_typed
+            else read_all(sys.stdin.buffer, "the link")
+        )
+    contexts, dialer = Contexts(), Dialer(parse_link(text))
+    context = Context(checked_name(name or dialer.link.host[:128]), (str(dialer.link),))
+    file = contexts.login_file(context.name)
+    with suppress(NotFound):
+        if contexts.get(context.name).hosts != context.hosts:
+            raise AlreadyExists(f"the context {context.name} is for other hosts: choose another name with --name")
+    file.parent.mkdir(parents=True, exist_ok=True)  # an invitation works once, so this must not fail after it
+    if not os.access(file.parent, os.W_OK):
+        raise FailedPrecondition(f"cannot store a token in {file.parent}: make it writable, or set XDG_CONFIG_HOME")
+    result = asyncio.run(_log_in(dialer))
+    file.unlink(missing_ok=True)
+    store_login(file, dialer, result)
+    contexts.save(context)
+    select_context(ctx, context.name)
+    print_text(f"Logged in to {dialer.link.host} as {_described(result)}")
+
+
+async def _log_in(dialer: Dialer) -> api.Login:
+    link = dialer.link
+    if link.secret.startswith(INVITATION):
+        return await dialer.get_token("invitation", {"Invitation": link.secret, "Device": _device()})
+    if link.secret:
+        (_, writer), result = await dialer.log_in()
+        writer.close()
+        return result
+    if (token := id_token(str(link))) is None:
+        raise Unauthenticated(
+            f"this link has no invitation: ask an admin for one, or get one from the dashboard at {link}. A job on "
+            f"GitHub needs the permission `id-token: write`, and one on GitLab {ID_TOKEN_VARIABLE} in `id_tokens`"
+        )
+    return await dialer.get_token("id-token", {"IDToken": token})
+
+
+def _device() -> str:
+    with suppress(KeyError, OSError):  # a container's user may have no name
+        return f"{getpass.getuser()}@{socket.gethostname()}"
+    return socket.gethostname()
+
+
+def _described(user: api.Login) -> str:
+    roles = ["admin"] if user["Admin"] else [f"{team['Role']} of {team['Name']}" for team in user["Teams"]]
+    return f"{user['User']} ({', '.join(roles) or 'no role'}), until {local_time(user['ExpiresAt'])}"
+
+
+@command("whoami", "Show the user and the roles with which commands use the cluster.")
+@click.pass_obj
+def whoami(client: Client) -> None:
+    user = client.gateway
+    print_text(_described(user) if user else f"admin, as everyone who can use {client.host}")
+
+
+@command("logout", "Revoke this machine's token, and remove its context.")
+@click.pass_context
+def logout(ctx: click.Context) -> None:
+    contexts, name = Contexts(), context_name(ctx)
+    if not name or not contexts.get(name).has_gateway:
+        raise FailedPrecondition("the current context is no login at a gateway: select one with --context")
+    try:
+        ctx.obj.delete("/pyswarm/me")
+    except Unauthenticated:
+        pass  # the token has ended already
+    except PyswarmError as error:
+        advice = f"The token is still valid. To forget it anyway, run `pyswarm context rm --force {name}`."
+        raise FailedPrecondition(f"{error.message}\n{advice}") from None
+    contexts.remove(name)
+    print_text(f"Logged out of {name}.")
+
+
+@command(
+    "connect",
+    "Run a command, by default a shell, in which `docker` and other tools use the cluster with your rights.",
+    context_settings={"allow_interspersed_args": False},
+)
+@click.argument("words", metavar="[-- COMMAND [ARG...]]", nargs=-1)
+@click.pass_obj
+def connect(client: Client, words: tuple[str, ...]) -> int:
+    hidden = ("DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH")
+    environment = {key: value for key, value in os.environ.items() if key not in hidden}
+    environment["DOCKER_HOST"] = f"unix://{client.socket_path}"
+    words = words or (os.environ.get("SHELL", "/bin/sh"),)
+    try:
+        process = subprocess.Popen(words, env=environment)
+    except OSError as error:
+        raise FailedPrecondition(f"cannot run {words[0]}: {error.strerror}") from None
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal also sends it to the command
+    signal.signal(signal.SIGTERM, lambda *_: process.terminate())
+    code = process.wait()
+    return code if code >= 0 else 128 - code

@@ -1,0 +1,37 @@
+"""Gets the ID token with which a job of GitHub Actions or GitLab CI logs in."""
+
+import json
+import os
+from http.client import HTTPException
+from urllib.parse import urlencode
+from urllib.request import Request, urlopen
+
+from core.errors import Unavailable
+
+ID_TOKEN_VARIABLE = "PYSWARM_ID_TOKEN"  # noqa: S105 - a variable's name
+_TIMEOUT = 30.0
+_MAX_RESPONSE = 64 << 10
+
+
+def id_token(audience: str) -> str | None:
+    """Return the job's ID token, or None outside a job that may have one. Raises Unavailable.
+
+    GitHub issues a new token for `audience` at each call. On GitLab, the job's `id_tokens` state the audience.
+    """
+    if given := os.environ.get(ID_TOKEN_VARIABLE, "").strip():
+        return given
+    url, secret = (os.environ.get(f"ACTIONS_ID_TOKEN_REQUEST_{name}", "") for name in ("URL", "TOKEN"))
+    if not (url.startswith(("https://", "http://")) and secret):
+        return None
+    try:
+        request = Request(f"{url}{'&' if '?' in url else '?'}{urlencode({'audience': audience})}")  # noqa: S310
+        request.add_unredirected_header("Authorization", f"Bearer {secret}")
+        with urlopen(request, timeout=_TIMEOUT) as response:  # noqa: S310 - the scheme is checked
+            token = json.loads(response.read(_MAX_RESPONSE))["value"]
+    except OSError as error:
+        raise Unavailable(f"cannot get an ID token from GitHub Actions: {error}. Run the job again") from None
+    except (HTTPException, ValueError, LookupError, TypeError):  # their texts may quote a token
+        token = None
+    if not isinstance(token, str) or not token:
+        raise Unavailable("the response of GitHub Actions has no ID token: check ACTIONS_ID_TOKEN_REQUEST_URL")
+    return token

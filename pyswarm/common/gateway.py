@@ -1,0 +1,146 @@
+"""What the gateway and its clients share: links, and the frames of a connection."""
+
+import asyncio
+import hashlib
+import json
+import re
+import socket
+import ssl
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+
+from core.errors import InvalidArgument, PyswarmError, Unauthenticated, Unavailable
+from core.transport.hijack import Connection, until_closed
+
+INTERNAL_NAME = "_gateway._pyswarm.internal"
+"""Clients ask for the certificate of this name. Because of the underscores, no route and no wildcard can have it."""
+GATEWAY_USER = 61076
+"""The user and group id of the gateway's process. No distribution assigns it, so no other process has it."""
+PROTOCOL = "pyswarm"
+"""The header `Upgrade` of a client's connection."""
+ADDRESS_HEADER = "Pyswarm-Client-Address"
+"""The gateway sets it in the requests with which clients log in."""
+INVITATION, TOKEN = "psi_", "pst_"
+"""The beginnings of secrets."""
+SECRET = re.compile(r"ps[it]_[0-9a-f]{64}")
+_LINK = re.compile(
+    r"https://(?P<host>[a-z0-9.-]{1,253}):(?P<port>[1-9][0-9]{0,4})/#(?P<root>[0-9a-f]{64})"
+    rf"(?P<addresses>(?:,[0-9A-Za-z.:-]{{1,253}}){{0,32}})(?:,(?P<secret>{SECRET.pattern}))?"
+)
+_RESPONSE = re.compile(rb"HTTP/1\.1 (\d{3})(?:.*\r\ncontent-length: *(\d{1,6})\r\n)?", re.IGNORECASE | re.DOTALL)
+_MAX_FRAME = 1 << 18
+_HEAD = 4
+
+
+@dataclass(frozen=True)
+class Link:
+    """All that a browser or a client needs to log in. Browsers do not send the part after `#`."""
+
+    host: str
+    port: int
+    root: str
+    """The `digest_of` the cluster's certificate `@root`."""
+    addresses: tuple[str, ...] = ()
+    """Those of the managers, so that a client needs no DNS."""
+    secret: str = field(default="", repr=False)
+    """An invitation or a token, if any."""
+
+    def __str__(self) -> str:
+        return f"https://{self.host}:{self.port}"
+
+    @property
+    def text(self) -> str:
+        return f"{self}/#" + ",".join(filter(None, (self.root, *self.addresses, self.secret)))
+
+
+def parse_link(text: str) -> Link:
+    """Return the link in `text`, in which a mail may have broken lines. The error does not quote the text."""
+    found = _LINK.fullmatch("".join(text.split()).strip("<>\"'"))
+    if found is None or int(found["port"]) > 65535:
+        raise InvalidArgument("this is not a link to a gateway: copy all of it, from `https://` to the end of the line")
+    addresses = tuple(found["addresses"].split(",")[1:])
+    return Link(found["host"], int(found["port"]), found["root"], addresses, found["secret"] or "")
+
+
+def digest_of(certificate: str) -> str:
+    """Return the SHA-256 digest of a certificate in PEM. Raises ValueError."""
+    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(certificate)).hexdigest()
+
+
+def keep_alive(connection: socket.socket) -> None:
+    """Let the kernel end an idle TCP connection within half a minute after the other machine is lost."""
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in (("TCP_KEEPIDLE", 10), ("TCP_KEEPALIVE", 10), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
+        if hasattr(socket, name):  # macOS has the second name for the first
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+async def exchange(connection: Connection, call: str, headers: str, body: bytes = b"") -> bytes:
+    """Make one HTTP call, such as `GET /`, and return the body of the response. The connection can carry more then.
+
+    Otherwise, close it. Raise Unauthenticated for the status 401, Unavailable for other errors, and OSError.
+    """
+    reader, writer = connection
+    try:
+        writer.write(f"{call} HTTP/1.1\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+        try:
+            if (head := _RESPONSE.match(await reader.readuntil(b"\r\n\r\n"))) is None:
+                raise ValueError
+            data = await reader.readexactly(int(head[2] or 0))
+            if (status := int(head[1])) >= 400:
+                raise (Unauthenticated if status == 401 else Unavailable)(str(json.loads(data)["message"]))
+        except (EOFError, asyncio.LimitOverrunError, ValueError, LookupError, TypeError):
+            raise ConnectionError("the response is not that of a gateway") from None
+    except BaseException:
+        writer.close()
+        raise
+    return data
+
+
+async def refuse(connection: Connection, error: PyswarmError) -> None:
+    """Answer the first request on a connection with an error, and close the connection."""
+    reader, writer = connection
+    body, status = json.dumps({"message": error.message}), 401 if isinstance(error, Unauthenticated) else 503
+    head = f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
+    with closing(writer), suppress(OSError):
+        await reader.read(_MAX_FRAME)  # clients do not expect a response before their request
+        writer.write(f"HTTP/1.1 {status} Error\r\n{head}\r\n\r\n{body}".encode())
+
+
+async def join(local: Connection, other: Connection, is_framed: bool = True) -> None:
+    """Copy data between a Unix socket and another connection until one of them closes. Then close both.
+
+    asyncio's TLS cannot close one direction, as `exec -i` needs. So with `is_framed`, each piece on `other` follows its
+    length, and an empty piece is the end.
+    """
+    directions = [_send(local, other[1], is_framed), (_receive if is_framed else _send)(other, local[1])]
+    running = [asyncio.create_task(direction) for direction in directions]
+    try:
+        await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        local[1].close()
+        other[1].close()
+        for task in running:
+            task.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
+
+
+async def _send(source: Connection, target: asyncio.StreamWriter, is_framed: bool = False) -> None:
+    while True:
+        data = await source[0].read(_MAX_FRAME)
+        await _write(target, len(data).to_bytes(_HEAD, "big") + data if is_framed else data)
+        if not data:
+            return await until_closed(source[1])
+
+
+async def _receive(source: Connection, target: asyncio.StreamWriter) -> None:
+    while (size := int.from_bytes(await source[0].readexactly(_HEAD), "big")) <= _MAX_FRAME:
+        await _write(target, await source[0].readexactly(size))
+
+
+async def _write(target: asyncio.StreamWriter, data: bytes) -> None:
+    """Write the data, or the end if it is empty. After an error, the other direction still passes on what it has."""
+    with suppress(OSError, RuntimeError):
+        if not target.is_closing():
+            target.write(data) if data else target.write_eof()
+            await target.drain()

@@ -1,0 +1,159 @@
+"""Binds users to connections, and closes a connection when its user's token or rights end."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from time import monotonic, time_ns
+
+from aiohttp import web
+
+from core.clock import SECOND
+from core.errors import PyswarmError, Unauthenticated
+from core.model import Token, TokenChange, User
+from manager.queries.teams import gateway_of
+from manager.state.store import View
+from manager.teams.rights import rights_of
+from manager.teams.users import ID_LENGTH, TOKEN_LIFETIME, InvalidToken, digest_of, find_token
+from pyswarm.common import api
+from pyswarm.common.gateway import ADDRESS_HEADER
+from pyswarm.common.http import json_response, read_body
+from pyswarm.daemon.api.handlers.gateway import link_of
+from pyswarm.daemon.api.handlers.tokens import issue_link, new_token
+from pyswarm.daemon.http.caller import CALLER, LOGIN, Caller
+from pyswarm.daemon.http.request import control
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.node_api import NodeApi
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import show_time
+
+CHECK_SECONDS = 0.5
+NO_LEADER_SECONDS = 5.0
+"""A manager that is cut off would miss a revocation, so it closes all connections after this time."""
+_OWN_INVITATION = 600 * SECOND
+
+
+class Sessions:
+    """The connections on which a user has logged in."""
+
+    def __init__(self, node: NodeApi) -> None:
+        self._node = node
+        self._callers: dict[asyncio.Transport, Caller] = {}
+
+    def caller_of(self, request: web.Request) -> Caller | None:
+        """Return the user of the request's connection, if any. Raises Unauthenticated if its rights have changed."""
+        caller = self._callers.get(request.transport) if request.transport else None
+        if caller is not None and not self._is_current(caller):
+            raise InvalidToken
+        return caller
+
+    def bind(self, request: web.Request, caller: Caller) -> None:
+        if request.transport is not None:
+            self._callers[request.transport] = caller
+
+    def unbind(self, request: web.Request) -> None:
+        """Let the connection end after the response to this request."""
+        request.protocol.close()
+        if request.transport is not None:
+            self._callers.pop(request.transport, None)
+
+    async def watch(self) -> None:
+        """Close the connections of ended tokens and changed rights, until cancelled. This also ends their streams."""
+        confirmed_at = monotonic()
+        while True:
+            await asyncio.sleep(CHECK_SECONDS)
+            with suppress(PyswarmError, TimeoutError):
+                async with asyncio.timeout(2 * CHECK_SECONDS):
+                    if self._callers:
+                        await self._node.control().read_state()
+                confirmed_at = monotonic()
+            is_cut_off = monotonic() - confirmed_at > NO_LEADER_SECONDS
+            for transport, caller in tuple(self._callers.items()):
+                if is_cut_off or transport.is_closing() or not self._is_current(caller):
+                    del self._callers[transport]
+                    transport.abort()
+
+    def _is_current(self, caller: Caller) -> bool:
+        if (view := self._node.view()) is None or gateway_of(view) is None:
+            return False
+        try:
+            user, _ = find_token(view, caller.token.digest, time_ns())
+        except Unauthenticated:
+            return False
+        return rights_of(view, user) == caller.rights
+
+
+SESSIONS: web.AppKey[Sessions] = web.AppKey("sessions")
+
+
+async def log_in(request: web.Request) -> web.Response:
+    """Bind the user of the token in the header `Authorization` to this connection."""
+    view, _ = await control(request).read_state()
+    secret = request.headers.get("Authorization", "").removeprefix("Bearer ")
+    caller = _caller(request, view, *find_token(view, digest_of(secret), time_ns()))
+    request.app[SESSIONS].bind(request, caller)
+    return json_response(_show(view, caller))
+
+
+async def accept_invitation(request: web.Request) -> web.Response:
+    """Exchange the `Invitation` for a token, which the user's list of tokens shows with the name `Device`."""
+    fields = Fields(await read_body(request))
+    view, _ = await control(request).read_state()
+    user, invitation = find_token(view, digest_of(fields.text("Invitation")), time_ns(), is_invitation=True)
+    parent = find_token(view, invitation.parent, time_ns())[1] if invitation.parent else None
+    lifetime = parent.expires_at - time_ns() if parent else TOKEN_LIFETIME
+    change = TokenChange(added=Token(parent=invitation.parent), removed=(invitation.digest,))
+    return await logged_in(request, user, lifetime, fields.text("Device"), change)
+
+
+async def logged_in(request: web.Request, user: User, lifetime: int, device: str, change: TokenChange) -> web.Response:
+    """Issue a token for `lifetime` (ns) in one transaction with `change`, and return the response that has it."""
+    secret, token = new_token(replace(change.added or Token(), expires_at=time_ns() + lifetime, device=device))
+    await control(request).change_tokens(replace(change, user_id=user.id, added=token))
+    view, _ = await control(request).read_state()
+    caller = request[LOGIN] = _caller(request, view, user, token)
+    return json_response({**_show(view, caller), "Token": secret})
+
+
+async def terminal_files(request: web.Request) -> web.Response:
+    """Return the packed files of the dashboard's terminal."""
+    gateway = gateway_of((await control(request).read_state()).view)
+    if gateway is None or not gateway.spec.terminal:
+        raise web.HTTPNotFound
+    return web.Response(body=gateway.spec.terminal)
+
+
+async def show_own(request: web.Request) -> web.Response:
+    """Return the caller's name, roles and token."""
+    return json_response(_show((await control(request).read_state()).view, request[CALLER]))
+
+
+async def invite_self(request: web.Request) -> web.Response:
+    """Return a `Link` with which the caller logs in on another device. That login ends with the caller's token."""
+    caller, (view, _) = request[CALLER], await control(request).read_state()
+    wanted = Token(expires_at=time_ns() + _OWN_INVITATION, is_invitation=True, parent=caller.token.digest)
+    return await issue_link(request, view, caller.user_id, wanted)
+
+
+async def log_out(request: web.Request) -> web.Response:
+    """Revoke the caller's token."""
+    caller = request[CALLER]
+    request.app[SESSIONS].unbind(request)  # otherwise, the connection could close before the response
+    await control(request).change_tokens(TokenChange(caller.user_id, removed=(caller.token.digest,)))
+    return done(204)
+
+
+def _caller(request: web.Request, view: View, user: User, token: Token) -> Caller:
+    return Caller(user.id, user.spec.name, token, request.headers.get(ADDRESS_HEADER, ""), rights_of(view, user))
+
+
+def _show(view: View, caller: Caller) -> api.Login:
+    return {
+        "User": caller.name,
+        "Admin": caller.rights.is_admin,
+        "Teams": [
+            {"Name": team.name, "Role": str(role), "Stacks": list(team.stacks)} for team, role in caller.rights.teams
+        ],
+        "TokenID": caller.token.digest[:ID_LENGTH],
+        "ExpiresAt": show_time(caller.token.expires_at),
+        "Managers": list(link_of(view).addresses),
+    }

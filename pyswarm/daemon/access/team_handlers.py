@@ -1,0 +1,123 @@
+"""Handlers for users who are no admins, in place of those that pass requests on to the engine.
+
+The engine gets only requests that are built anew here, so it cannot read one differently than the checks do.
+"""
+
+from dataclasses import replace
+from typing import Any
+from urllib.parse import urlencode
+
+from aiohttp import web
+from manager.teams.policy import check_image
+
+from core.docker.images import is_image_name
+from core.errors import InvalidArgument, NotFound, PermissionDenied
+from core.model import Task
+from pyswarm.common.http import as_json, json_response, parse_json, read_body
+from pyswarm.daemon.api.handlers import networks
+from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
+from pyswarm.daemon.http.errors import rpc
+from pyswarm.daemon.http.request import control, new_request_id
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.proxy.handlers import image_in_registry
+from pyswarm.daemon.remote.commands import COMMANDS
+from pyswarm.daemon.remote.forwarding import forward
+from pyswarm.daemon.remote.target import Remote
+from pyswarm.daemon.task_lookup import find_task, hostname
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.networks import read_network_spec
+from pyswarm.daemon.wire.router import show_router
+from worker.engine_calls.allowed import Call
+from worker.engine_calls.local_engine import LocalEngine
+
+WHOLE_ENGINE: web.AppKey[LocalEngine] = web.AppKey("whole_engine")
+_PARAMETERS = (
+    *("stream", "stdin", "stdout", "stderr", "logs", "detachKeys", "follow", "since", "until", "timestamps", "tail"),
+    *("details", "one-shot", "h", "w", "condition", "signal", "size"),
+)
+"""`ps_args` is missing, because root runs `ps` with them on the node."""
+_FIELDS = {
+    "exec": (
+        "AttachStdin",
+        "AttachStdout",
+        "AttachStderr",
+        "Tty",
+        "ConsoleSize",
+        "DetachKeys",
+        "Cmd",
+        "Env",
+        "User",
+        "WorkingDir",
+    ),
+    "start": ("Detach", "Tty", "ConsoleSize"),
+}
+
+
+async def call_container(request: web.Request) -> web.StreamResponse:
+    """Make a call about the container of one of the user's tasks."""
+    view, _ = await control(request).read_state()
+    if (task := find_task(view, ref := request.match_info["ref"])) is None:
+        if (seen := find_task(request[WHOLE_VIEW], ref)) and request[CALLER].rights.role_for(seen.service_name):
+            await control(request).get_object(Task, seen.id)  # raises the refusal for a viewer
+        raise NotFound(f"No such container: {ref}")
+    return await forward(await _remote(request, task, is_exec=False))
+
+
+async def call_command(request: web.Request) -> web.StreamResponse:
+    """Make a call about a command that the same user has created."""
+    command = request.app[COMMANDS].get(request.match_info["ref"])
+    if command is None or command.user_id != request[CALLER].user_id:
+        raise NotFound("No such exec instance")
+    return await forward(replace(await _remote(request, command.task, is_exec=True), command=command))
+
+
+async def _remote(request: web.Request, task: Task, is_exec: bool) -> Remote:
+    action, body = request.path.rpartition("/")[2], b""
+    if action in _FIELDS:
+        given: Any = parse_json(await request.read() or b"{}", "the request body")
+        if Fields(given).flag("Privileged"):
+            raise PermissionDenied("only admins may run a privileged command: leave out --privileged")
+        body = as_json({key: value for key, value in (given or {}).items() if key in _FIELDS[action]})
+    query = urlencode([(key, value) for key, value in request.query.items() if key in _PARAMETERS])
+    call = Call(request.method, request.match_info["ref"], action, query, is_exec)
+    return Remote(request, call, task, hostname(request[WHOLE_VIEW], task.node_id), checked_body=body)
+
+
+async def look_up_image(request: web.Request) -> web.StreamResponse:
+    """Return a registry's description of an image, if a team may use that registry."""
+    if not is_image_name(name := request.match_info["ref"]) or name.startswith("."):  # `..` would change the path
+        raise InvalidArgument("invalid reference format")
+    check_image(request[WHOLE_VIEW], name)
+    headers = [(key, value) for key, value in request.headers.items() if key.lower() == "x-registry-auth"]
+    return await image_in_registry(request, request.app[WHOLE_ENGINE], f"/distribution/{name}/json", headers)
+
+
+async def inspect_network(request: web.Request) -> web.StreamResponse:
+    """Return a network that services can use."""
+    return await networks.inspect(request.clone(rel_url=request.rel_url.update_query(scope="swarm")))
+
+
+async def create_network(request: web.Request) -> web.Response:
+    """Create a network of the cluster."""
+    if Fields(body := await read_body(request)).text("Driver") != "overlay":
+        raise PermissionDenied("only admins may create a node's own networks: use the driver overlay")
+    network = await rpc(control(request).create_network(read_network_spec(body), new_request_id()))
+    return json_response({"Id": network.id, "Warning": ""}, status=201)
+
+
+async def remove_network(request: web.Request) -> web.Response:
+    """Remove a network of the cluster."""
+    await rpc(control(request).remove_network(request.match_info["ref"]))
+    return done(204)
+
+
+async def inspect_router(request: web.Request) -> web.Response:
+    """Return the router's ports, and whether it can run."""
+    own, whole = show_router((await control(request).read_state()).view), show_router(request[WHOLE_VIEW])
+    problem = whole["Problem"] and "the router cannot run: tell an admin"
+    return json_response({**own, "ServiceID": whole["ServiceID"], "Replicas": whole["Replicas"], "Problem": problem})
+
+
+async def keep_root(request: web.Request) -> web.Response:
+    """Do nothing, because a cluster with a gateway has the certificate `@root`."""
+    return done(204)

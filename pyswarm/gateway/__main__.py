@@ -1,0 +1,44 @@
+"""The gateway's process. The arguments are its port and the daemon's socket. It ends when its input closes."""
+
+import asyncio
+import json
+import os
+import signal
+import socket
+import sys
+
+from core.logs import configure
+from pyswarm.common.gateway import GATEWAY_USER
+from pyswarm.gateway.server import Server, Settings
+
+
+async def _serve(listener: socket.socket, daemon_socket: str) -> None:
+    server = Server(daemon_socket)
+    lines, _writer = await asyncio.open_unix_connection(sock=socket.socket(fileno=0), limit=1 << 20)
+    os.setgroups([])
+    os.setgid(GATEWAY_USER)
+    os.setuid(GATEWAY_USER)
+    server.configure(Settings(**json.loads(await lines.readline())))
+    async with server.serving(listener):
+        while line := await lines.readline():
+            server.configure(Settings(**json.loads(line)))
+
+
+def main() -> None:
+    port, daemon_socket = int(sys.argv[1]), sys.argv[2]
+    configure()
+    signal.signal(signal.SIGINT, lambda *_: socket.socket(fileno=os.dup(0)).shutdown(socket.SHUT_RD))
+    os.setpriority(os.PRIO_PROCESS, 0, 0)  # the daemon's is higher
+    has_ipv6 = socket.has_dualstack_ipv6()
+    family = socket.AF_INET6 if has_ipv6 else socket.AF_INET
+    try:
+        listener = socket.create_server(("", port), family=family, dualstack_ipv6=has_ipv6)
+    except OSError as error:
+        reason = os.strerror(error.errno or 0)
+        print(f"cannot listen on port {port} ({reason}): choose another with `pyswarm gateway enable --port`")
+        sys.exit(1)
+    asyncio.run(_serve(listener, daemon_socket))
+
+
+if __name__ == "__main__":
+    main()

@@ -59,9 +59,9 @@ def is_local(host: str) -> bool:
     return host in _LOCAL_HOSTS or (name in _LOCAL_HOSTS and port.isascii() and port.isdigit())
 
 
-def is_own_page(origin: str | None, host: str, required: bool = False) -> bool:
+def is_own_page(origin: str | None, host: str, required: bool = False, scheme: str = "http") -> bool:
     """Return whether the header `Origin` names the dashboard itself. Without `required`, it may be absent."""
-    return not required if origin is None else origin == f"http://{host}"
+    return not required if origin is None else origin == f"{scheme}://{host}"
 
 
 def _equal(one: str, other: str) -> bool:

@@ -85,6 +85,13 @@ def plan(cluster: Cluster, request: Mapping[str, object]) -> Plan:
     raise InvalidArgument("there is no such action")
 
 
+def is_within_role(cluster: Cluster, request: Mapping[str, object]) -> bool:
+    """Return whether the user's role allows changes of the object that the request names."""
+    collection, item_id = request.get("collection"), str(request.get("id"))
+    service = cluster.services.get(item_id)
+    return cluster.may_change("" if collection == "nodes" else service["Spec"]["Name"] if service else item_id)
+
+
 def _plan_for_stack(stack: str, releases: Sequence[api.Release], action: str, value: str, shown: object) -> Plan:
     if action not in ("cancel", "rollback"):
         raise InvalidArgument("there is no such action")

@@ -1,130 +1,167 @@
 """The dashboard's web application: pages, sessions and changes."""
 
 import time
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from importlib.resources import files
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
+from core.errors import (
+    FailedPrecondition,
+    InvalidArgument,
+    PermissionDenied,
+    PyswarmError,
+    ResourceExhausted,
+    Unauthenticated,
+    Unavailable,
+)
 from pyswarm.client.errors import ApiError
 from pyswarm.common.http import json_response, read_body
-from pyswarm.dashboard.access import Access, is_local, is_own_page
-from pyswarm.dashboard.actions import plan, reads_for_plan
+from pyswarm.dashboard.access import Access
+from pyswarm.dashboard.actions import is_within_role, plan, reads_for_plan
 from pyswarm.dashboard.commands import run_command
 from pyswarm.dashboard.daemon import Daemon
-from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.live import Tabs
+from pyswarm.dashboard.sessions import LocalSessions, Session, Sessions
 
+Call = Callable[[Session, Mapping[str, object]], Awaitable[object]]
+"""Takes the JSON body of a request, and returns that of the response."""
+
+POLICY = (
+    "default-src 'none'; script-src 'self'{scripts}; style-src 'self'{styles}; img-src 'self' data:; "
+    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
 _TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml"}
 _HEADERS = {
-    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
-    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
     "Cache-Control": "no-store",
     "Server": "pyswarm",
 }
 _MAX_BODY = 1 << 16
-_WITHOUT_KEY = frozenset({"page", "static", "session", "live"})
-"""Names of the routes that need no session key. `live` receives the key in its first message."""
-_CHANGES = frozenset({"plan", "change"})
-"""Names of the routes that a read-only dashboard refuses."""
+_STATUS = {Unauthenticated.code: 401, PermissionDenied.code: 403, ResourceExhausted.code: 429, Unavailable.code: 503}
 
 
 def make_app(daemon: Daemon, access: Access, is_read_only: bool = False) -> web.Application:
     """Return the application. It closes `daemon` when it stops. If `is_read_only` is set, it changes nothing."""
-    site = _Site(daemon, access, is_read_only)
-    app = web.Application(middlewares=[site.check], client_max_size=_MAX_BODY)
-    app.on_response_prepare.append(_add_headers)
-    app.on_shutdown.append(site.stop)
-    app.router.add_get("/static/{name}", site.static, name="static")
-    app.router.add_post("/session", site.open_session, name="session")
-    app.router.add_get("/live", site.tabs.serve, name="live")
-    app.router.add_post("/plan", site.plan, name="plan")
-    app.router.add_post("/change", site.change, name="change")
-    app.router.add_get("/{path:.*}", site.page, name="page")
+
+    async def open_session(body: Mapping[str, object], request: web.Request) -> object:
+        token = body.get("token")
+        key = access.open_session(token, time.monotonic()) if isinstance(token, str) else None
+        if key is None:
+            raise Unauthenticated("the address was used before, or is too old")
+        return {"key": key}
+
+    app = web.Application()
+    Site(app, LocalSessions(access, Session(daemon, is_read_only)))
+    app.router.add_post("/session", partial(_respond, open_session))
     return app
 
 
-class _Site:
-    def __init__(self, daemon: Daemon, access: Access, is_read_only: bool) -> None:
-        self._daemon = daemon
-        self._access = access
-        self._is_read_only = is_read_only
-        self._follower = Follower(daemon)
-        self.tabs = Tabs(access, self._follower, is_read_only)
+class Site:
+    """Adds the pages to `app`, and refuses all requests to `app` from other websites."""
+
+    def __init__(self, app: web.Application, sessions: Sessions, most_sessions: int = 1) -> None:
+        self.tabs = Tabs(sessions, most_sessions)
+        self._router = app.router
+        self._sessions = sessions
         static = files("pyswarm.dashboard").joinpath("static")
         self._static = {file.name: file.read_bytes() for file in static.iterdir()}
+        app.middlewares.append(self._check_origin)
+        app.on_response_prepare.append(_add_headers)
+        app.on_shutdown.append(self._stop)
+        app.router.add_get("/static/{name}", self._send_static)
+        app.router.add_get("/live", self.tabs.serve)
+        self.add_call("/plan", _plan)
+        self.add_call("/change", _change)
+        self.add_page("/{path:.*}", "index.html")
 
-    async def stop(self, app: web.Application) -> None:
+    def add_page(self, path: str, name: str, policy: str = "") -> None:
+        """Serve the static file `name` at `path`. `policy` replaces the usual content security policy."""
+
+        async def send(request: web.Request) -> web.Response:
+            return self._file(name, {"Content-Security-Policy": policy} if policy else None)
+
+        self._router.add_get(path, send)
+
+    def add_call(self, path: str, call: Call) -> None:
+        """Serve POST `path` for requests that have the key of a session, unless it is read-only."""
+
+        async def run(body: Mapping[str, object], request: web.Request) -> object:
+            key = request.headers.get("Authorization", "").removeprefix("Bearer ")
+            async with self._sessions.use(key, request.remote or "") as session:
+                if session.is_read_only:
+                    raise PermissionDenied("this dashboard is read-only")
+                return await call(session, body)
+
+        self._router.add_post(path, partial(_respond, run))
+
+    async def _stop(self, app: web.Application) -> None:
         await self.tabs.close()
-        await self._follower.stop()
-        await self._daemon.close()
+        await self._sessions.close()
 
-    async def page(self, request: web.Request) -> web.Response:
-        return self._file("index.html")
-
-    async def static(self, request: web.Request) -> web.Response:
+    async def _send_static(self, request: web.Request) -> web.Response:
         return self._file(request.match_info["name"])
 
-    def _file(self, name: str) -> web.Response:
+    def _file(self, name: str, headers: Mapping[str, str] | None = None) -> web.Response:
         if name not in self._static:
             raise web.HTTPNotFound
-        return web.Response(body=self._static[name], content_type=_TYPES[name.rpartition(".")[2]], charset="utf-8")
-
-    async def open_session(self, request: web.Request) -> web.Response:
-        token = (await _read_object(request)).get("token")
-        key = self._access.open_session(token, time.monotonic()) if isinstance(token, str) else None
-        if key is None:
-            return _refusal(401, "the address was used before, or is too old")
-        return json_response({"key": key})
-
-    async def plan(self, request: web.Request) -> web.Response:
-        """Return the command for a change, and its effect, without running it."""
-        body = await _read_object(request)
-        await self._follower.responses.read(reads_for_plan(self._follower.cluster, body))
-        return json_response(plan(self._follower.cluster, body).show())
-
-    async def change(self, request: web.Request) -> web.Response:
-        body = await _read_object(request)
-        await self._follower.refresh(str(body.get("collection")), str(body.get("id")))
-        planned = plan(self._follower.cluster, body)
-        if planned.show()["command"] != body.get("command"):
-            raise FailedPrecondition("the command has changed since the page showed it: open the dialog again")
-        await run_command(self._daemon.host, planned)
-        return json_response({})
+        kind = _TYPES[name.rpartition(".")[2]]
+        return web.Response(body=self._static[name], content_type=kind, charset="utf-8", headers=headers)
 
     @web.middleware
-    async def check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Refuse requests from other websites and, for the cluster's data, requests without a session."""
-        host, route = request.headers.get("Host", ""), request.match_info.route.name
-        if not is_local(host) or not is_own_page(request.headers.get("Origin"), host, required=route == "live"):
-            return _refusal(403, "open the dashboard on this machine, or through an SSH tunnel")
-        if request.method == "POST" and request.content_type != "application/json":
-            return _refusal(415, "the Content-Type must be application/json")
-        key = request.headers.get("Authorization", "").removeprefix("Bearer ")
-        if route not in _WITHOUT_KEY and not self._access.admits(key, time.monotonic()):
-            return _refusal(401, "the session has ended: open a new address")
-        if route in _CHANGES and self._is_read_only:
-            return _refusal(403, "this dashboard is read-only")
+    async def _check_origin(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        headers = request.headers
         try:
-            return await handler(request)
-        except ApiError as error:
-            return _refusal(error.status, error.message)
-        except PyswarmError as error:
-            return _refusal(400, error.message)
+            self._sessions.check_origin(headers.get("Origin"), headers.get("Host", ""), "Sec-WebSocket-Key" in headers)
+        except PermissionDenied as error:
+            return _refusal(403, error.message)
+        return await handler(request)
+
+
+async def _plan(session: Session, body: Mapping[str, object]) -> object:
+    """Return the command for a change, and its effect, without running it."""
+    await session.follower.responses.read(reads_for_plan(session.follower.cluster, body))
+    return plan(session.follower.cluster, body).show()
+
+
+async def _change(session: Session, body: Mapping[str, object]) -> object:
+    cluster = session.follower.cluster
+    await session.follower.refresh(str(body.get("collection")), str(body.get("id")))
+    try:
+        planned = plan(cluster, body)
+        if planned.show()["command"] != body.get("command"):
+            raise FailedPrecondition("the command has changed since the page showed it: open the dialog again")
+        async with session.commands:
+            await run_command(session.daemon.host, planned)
+    except PyswarmError as error:
+        # The daemon decides. A command's exit code does not tell why it has failed, so the role selects the status.
+        if is_within_role(cluster, body):
+            raise
+        raise PermissionDenied(f"your role does not allow this change ({error.message})") from None
+    return {}
+
+
+async def _respond(
+    run: Callable[[Mapping[str, object], web.Request], Awaitable[object]], request: web.Request
+) -> web.Response:
+    """Call `run` with the request's JSON object, and return its result or its error as JSON."""
+    if request.content_type != "application/json":
+        return _refusal(415, "the Content-Type must be application/json")
+    try:
+        body = await read_body(request.clone(client_max_size=_MAX_BODY))
+        if not isinstance(body, dict):
+            raise InvalidArgument("the request must be a JSON object")
+        return json_response(await run(body, request))
+    except PyswarmError as error:
+        return _refusal(error.status if isinstance(error, ApiError) else _STATUS.get(error.code, 400), error.message)
 
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:
     response.headers.update(_HEADERS)
-
-
-async def _read_object(request: web.Request) -> dict[str, object]:
-    body = await read_body(request)
-    if not isinstance(body, dict):
-        raise InvalidArgument("the request must be a JSON object")
-    return body
+    response.headers.setdefault("Content-Security-Policy", POLICY.format(scripts="", styles=""))
 
 
 def _refusal(status: int, message: str) -> web.Response:

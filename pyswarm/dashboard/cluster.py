@@ -4,6 +4,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TypeVar, cast
 
+from core.model import TeamSpec
+from core.settings.teams import Access, owns, stack_of
 from pyswarm.client.connection import ApiPath
 from pyswarm.common import api
 
@@ -41,8 +43,22 @@ class Cluster:
     lost_reason: str = ""
     managers: list[str] = field(default_factory=list)
     """The addresses of managers if this node is a worker."""
+    login: api.Login | None = None
+    """The user of the gateway whose view of the cluster this is."""
+    has_terminal: bool = False
+    """Whether the gateway can open a shell in the browser."""
     _ids: dict[str, str] = field(default_factory=dict, init=False, compare=False)
     """A cache for `service_named`."""
+
+    def may_change(self, name: str) -> bool:
+        """Return whether the user's role allows changes of the stack, or the object of a stack, with this name.
+
+        The empty name stands for what no team owns, such as nodes.
+        """
+        if self.login is None or self.login["Admin"]:
+            return True
+        teams = (team for team in self.login["Teams"] if team["Role"] == str(Access.DEPLOYER))
+        return any(owns(TeamSpec(stacks=tuple(team["Stacks"])), stack_of(name)) for team in teams)
 
     def service_named(self, name: str) -> api.Service | None:
         """Return the service with this name in any case, or None."""

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import TypeVar
 
@@ -37,22 +37,24 @@ class Daemon:
         found: T = json.loads(await self.read(path, query))
         return found
 
-    async def read(self, path: str, query: Query = None) -> bytes:
-        """Return the response to GET `path` as it was sent."""
+    async def call(self, method: str, path: ApiPath[T], body: object = None) -> T:
+        """Send `body` as JSON, and return the response's JSON value. An empty response is an empty object."""
+        found: T = json.loads(await self.read(path, None, method, body) or b"{}")
+        return found
+
+    async def read(self, path: str, query: Query = None, method: str = "GET", body: object = None) -> bytes:
+        """Return the response as it was sent."""
         try:
-            async with asyncio.timeout(_ANSWER_SECONDS), self._request(path, query) as response:
+            async with asyncio.timeout(_ANSWER_SECONDS), self.request(method, path, query, body) as response:
                 return await response.read()
-        except _ERRORS as error:
+        except TimeoutError as error:
             raise _unavailable(error) from None
 
     async def stream(self, path: str, query: Query = None) -> AsyncIterator[bytes]:
         """Yield the parts of a response that may have no end."""
-        try:
-            async with self._request(path, query) as response:
-                async for part in response.content.iter_any():
-                    yield part
-        except _ERRORS as error:
-            raise _unavailable(error) from None
+        async with self.request("GET", path, query) as response:
+            async for part in response.content.iter_any():
+                yield part
 
     async def lines(self, path: ApiPath[T], query: Query = None) -> AsyncIterator[T]:
         """Yield the JSON value of each line of a response that may have no end."""
@@ -63,17 +65,22 @@ class Daemon:
                 yield json.loads(line)
 
     @asynccontextmanager
-    async def _request(self, path: str, query: Query) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def request(
+        self, method: str, path: str, query: Query = None, body: object = None, headers: Mapping[str, str] | None = None
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 connector=aiohttp.UnixConnector(self._socket_path, limit=0), timeout=aiohttp.ClientTimeout(total=None)
             )
         target = f"http://daemon/{API_VERSION}{path}"
         parameters = {key: shown_parameter(value) for key, value in (query or {}).items()}
-        async with self._session.get(target, params=parameters) as response:
-            if response.status >= 400:
-                raise ApiError(response.status, reason_of(await response.read()), response.headers.get)
-            yield response
+        try:
+            async with self._session.request(method, target, params=parameters, json=body, headers=headers) as response:
+                if response.status >= 400:
+                    raise ApiError(response.status, reason_of(await response.read()), response.headers.get)
+                yield response
+        except _ERRORS as error:
+            raise _unavailable(error) from None
 
 
 def _unavailable(error: Exception) -> Unavailable:

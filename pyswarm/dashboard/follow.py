@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
-from core.errors import InvalidArgument, PyswarmError
+from core.errors import InvalidArgument, PyswarmError, Unauthenticated
 from core.logs import logger
 from pyswarm.client.connection import ApiPath, Query, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError, reason_in
@@ -35,6 +35,9 @@ _USAGE_SECONDS = 5
 """Seconds between two measurements of services and nodes."""
 _LINGER_SECONDS = 30.0
 """How long updates continue after the last viewer has left, so that a reloaded page is up to date at once."""
+_UNAUTHORIZED = 401
+ME = ApiPath[api.Login]("/pyswarm/me")
+_GATEWAY = ApiPath[api.Gateway]("/pyswarm/gateway")
 _INFO = ApiPath[api.Info]("/info")
 _SWARM = {"filters": {"scope": ["swarm"]}}
 _STATUSES = ApiPath[list[api.ServiceStatus]]("/pyswarm/status")
@@ -56,6 +59,8 @@ class Follower:
     def __init__(self, daemon: Daemon) -> None:
         self.cluster = Cluster()
         self.version = 0
+        self.is_refused = False
+        """Whether the token of the gateway's user has ended."""
         self.registry = Registry(daemon, self.cluster, self._announce)
         self.responses = Responses(daemon, self.cluster, self._announce)
         self._daemon = daemon
@@ -93,6 +98,25 @@ class Follower:
                 async with asyncio.timeout(seconds):
                     await self._changed.wait()
 
+    async def read_login(self) -> api.Login:
+        """Read who the gateway's user is, and keep that up to date from now on.
+
+        Raise Unauthenticated if the token has ended, and the errors of Daemon.
+        """
+        try:
+            found = await self._daemon.get(ME), (await self._daemon.get(_GATEWAY))["HasTerminal"]
+        except ApiError as error:
+            if error.status != _UNAUTHORIZED:
+                raise
+            self.is_refused = True
+            self._announce()
+            raise Unauthenticated(error.reason) from None
+        self.is_refused = False
+        if found != (self.cluster.login, self.cluster.has_terminal):
+            self.cluster.login, self.cluster.has_terminal = found
+            self._announce()
+        return found[0]
+
     async def refresh(self, collection: str, item_id: str) -> None:
         """Read one service or node again, or the releases of a stack.
 
@@ -129,7 +153,7 @@ class Follower:
             asyncio.create_task(work()) for work in (self._follow_tasks, self._follow_lists, self._follow_statuses)
         ]
         try:
-            while time.monotonic() - idle_since < _LINGER_SECONDS:
+            while time.monotonic() - idle_since < _LINGER_SECONDS and not self.is_refused:
                 await asyncio.sleep(_RETRY_SECONDS)
                 if self._viewers:
                     idle_since = time.monotonic()
@@ -153,6 +177,7 @@ class Follower:
                 await self._read_changes()
             except PyswarmError as error:
                 await self._report_loss("tasks", error)
+            self._outdated.set()  # the daemon also ends the stream if the user's token or role ends
             await asyncio.sleep(_RETRY_SECONDS)
 
     async def _read_changes(self) -> None:
@@ -182,6 +207,8 @@ class Follower:
         while True:
             self._outdated.clear()
             try:
+                if cluster.login is not None:
+                    await self.read_login()
                 await self._read_list(_SERVICES, cluster.services, lambda item: item["ID"])
                 await self._read_list(_NODES, cluster.nodes, lambda item: item["ID"])
                 await self._read_list(_NETWORKS, cluster.networks, lambda item: item["Id"], _SWARM)

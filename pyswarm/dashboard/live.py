@@ -6,17 +6,17 @@ Each tab has one WebSocket, because browsers open only six HTTP connections to a
 import asyncio
 import json
 import time
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
 from aiohttp import WSMsgType, web
 
-from core.errors import PyswarmError
+from core.errors import PyswarmError, Unauthenticated
 from core.logs import logger
-from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.errors import NOT_FOUND, ApiError, reason_in
 from pyswarm.common.http import as_json
-from pyswarm.dashboard.access import Access
-from pyswarm.dashboard.follow import Follower
+from pyswarm.dashboard.sessions import Session, Sessions
 from pyswarm.dashboard.views.pages import image_to_look_up, read_page, reads_for, usage_query, view_of
 from pyswarm.dashboard.views.parts import Context, Page, View, views_in
 
@@ -32,56 +32,58 @@ _MAX_SECONDS = 5.0
 _RETRY_SECONDS = 2.0
 _HEARTBEAT_SECONDS = 20.0
 _MAX_MESSAGE = 4096
+_REFUSED = '{"refused": true}'
 
 log = logger("pyswarm.dashboard")
 
 
-class Tabs:
-    """Serves the tabs of all sessions."""
+Run = Callable[[Session, web.WebSocketResponse, Mapping[str, object]], Awaitable[None]]
+"""Serves a WebSocket whose first message had the key of the session."""
 
-    def __init__(self, access: Access, follower: Follower, is_read_only: bool) -> None:
-        self.follower = follower
-        self.is_read_only = is_read_only
-        self._access = access
+
+class Tabs:
+    """Serves the WebSockets of all sessions."""
+
+    def __init__(self, sessions: Sessions, most_sessions: int) -> None:
+        self.sessions = sessions
+        self._most_sessions = most_sessions
         self._open: set[web.WebSocketResponse] = set()
 
     @property
     def count(self) -> int:
         return len(self._open)
 
-    def admits(self, key: str) -> bool:
-        """Return whether `key` belongs to an open session. If so, the session's idle time begins again."""
-        return self._access.admits(key, time.monotonic())
-
-    def is_open(self, key: str) -> bool:
-        """Return whether `key` belongs to an open session."""
-        return self._access.is_open(key, time.monotonic())
-
-    async def serve(self, request: web.Request) -> web.WebSocketResponse:
+    async def serve(self, request: web.Request, run: Run | None = None) -> web.WebSocketResponse:
+        """Check the key in the first message. Then call `run`, or else send views."""
         socket = web.WebSocketResponse(heartbeat=_HEARTBEAT_SECONDS, max_msg_size=_MAX_MESSAGE)
         await socket.prepare(request)
         self._open.add(socket)
         try:
             with suppress(ConnectionResetError):  # the user has closed the tab
-                if self.count > MAX_TABS:
+                if self.count > MAX_TABS * self._most_sessions:
                     await socket.send_str('{"full": true}')
                 else:
-                    await self._serve(socket)
+                    await self._serve(socket, request.remote or "", run or self._send_views)
                 await socket.close()
         finally:
             self._open.discard(socket)
         return socket
 
-    async def _serve(self, socket: web.WebSocketResponse) -> None:
+    async def _serve(self, socket: web.WebSocketResponse, address: str, run: Run) -> None:
         first = await _read_first(socket)
-        key = str(first.get("key", ""))
         if socket.closed:
             return
-        if not self.admits(key):
-            await socket.send_str('{"refused": true}')
-            return
-        async with self.follower.watching():
-            await _Tab(self, socket, key, read_page(str(first.get("page", "/")))).run()
+        try:
+            async with self.sessions.use(str(first.get("key", "")), address) as session:
+                await run(session, socket, first)
+        except Unauthenticated:
+            await socket.send_str(_REFUSED)
+        except PyswarmError as error:
+            await socket.send_json({"error": reason_in(error)})
+
+    async def _send_views(self, session: Session, socket: web.WebSocketResponse, first: Mapping[str, object]) -> None:
+        async with session.follower.watching():
+            await _Tab(self, session, socket, str(first["key"]), read_page(str(first.get("page", "/")))).run()
 
     async def close(self) -> None:
         for socket in set(self._open):
@@ -90,7 +92,7 @@ class Tabs:
 
 async def _read_first(socket: web.WebSocketResponse) -> dict[str, object]:
     """Return the first message, or an empty object if it is damaged or late."""
-    with suppress(TimeoutError, ValueError, TypeError):
+    with suppress(TimeoutError, ValueError, TypeError, RecursionError):
         # The timeout of `receive_str` would begin again with each ping.
         async with asyncio.timeout(_KEY_SECONDS):
             first = json.loads(await socket.receive_str())
@@ -100,15 +102,16 @@ async def _read_first(socket: web.WebSocketResponse) -> dict[str, object]:
 
 
 class _Tab:
-    def __init__(self, tabs: Tabs, socket: web.WebSocketResponse, key: str, page: Page) -> None:
+    def __init__(self, tabs: Tabs, session: Session, socket: web.WebSocketResponse, key: str, page: Page) -> None:
         self._tabs = tabs
-        self._follower = tabs.follower
+        self._follower = session.follower
+        self._is_read_only = session.is_read_only
         self._socket = socket
         self._key = key
         self._page = page
         self._turned = asyncio.Event()
         """Set when the user has opened another page."""
-        self._meter = tabs.follower.new_meter()
+        self._meter = session.follower.new_meter()
         """Measures the tasks that the page shows."""
         self._image = ""
         """The image that was looked up in its registry when the page was opened."""
@@ -130,15 +133,16 @@ class _Tab:
             await asyncio.gather(sending, return_exceptions=True)
 
     def _receive(self, text: str) -> None:
-        with suppress(ValueError, TypeError, KeyError):
+        with suppress(ValueError, TypeError, KeyError, RecursionError):
             self._page = read_page(str(json.loads(text)["page"]))
-            self._tabs.admits(self._key)
+            self._tabs.sessions.is_open(self._key, is_active=True)
             self._turned.set()
 
     async def _keep_sending(self) -> None:
         """Send views until the session ends. After an unexpected error, close the connection, so that users notice."""
         try:
             await self._send_views()
+            await self._socket.send_str(_REFUSED)
         except ConnectionResetError:
             return
         except Exception:
@@ -147,7 +151,7 @@ class _Tab:
 
     async def _send_views(self) -> None:
         sent = b""
-        while self._tabs.is_open(self._key):
+        while self._tabs.sessions.is_open(self._key):
             self._turned.clear()
             page, follower, version = self._page, self._follower, self._follower.version
             if follower.cluster.lost_at is None:
@@ -155,7 +159,7 @@ class _Tab:
             self._look_up(image_to_look_up(page, follower.cluster))
             begin = time.thread_time()
             usage = replace(follower.usage, tasks=self._meter.usage.tasks)
-            view = view_of(Context(page, follower.cluster, time.time(), usage, self._tabs.is_read_only))
+            view = view_of(Context(page, follower.cluster, time.time(), usage, self._is_read_only))
             data = as_json(view)
             spent = time.thread_time() - begin
             if data != sent:

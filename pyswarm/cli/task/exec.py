@@ -12,10 +12,10 @@ from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import ENV, ENV_FILE
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
 from pyswarm.client.connection import ApiPath, Client, path_to, running_tasks_path
+from pyswarm.client.default_shell import SHELL
 from pyswarm.client.errors import unless_not_found
 from pyswarm.common import api
 
-_SHELL = ("sh", "-c", "if command -v bash >/dev/null; then exec bash; fi; exec sh")
 _UNKNOWN = 255
 """The exit code of `pyswarm exec` if the command's exit code is unknown."""
 _DETACH_SECONDS = 1.0
@@ -47,7 +47,7 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
         raise click.ClickException("standard input is not a terminal: leave out --tty")
     attached = not given["detach"]
     options = {
-        "Cmd": arguments or _SHELL,
+        "Cmd": arguments or SHELL,
         "AttachStdin": given["interactive"] and attached,
         "AttachStdout": attached,
         "AttachStderr": attached,

@@ -1,9 +1,11 @@
 // The dashboard: draws the views that the server sends, and opens pages without a reload.
 
+import { report } from "./change.js";
 import { draw, h } from "./dom.js";
 import { listen } from "./keys.js";
-import { Live, openSession } from "./live.js";
+import { IS_HOSTED, Live, openSession } from "./live.js";
 import { add } from "./log.js";
+import { account, logIn, loginPage } from "./login.js";
 import { age, cell, clock, heading, now, part } from "./parts.js";
 
 const AREAS = [
@@ -20,7 +22,9 @@ const REDRAW = 5000;
 const $ = (id) => document.getElementById(id);
 let view = null;
 let lostAt = null;
-let isFull = false;
+/** Why the server has closed the connection. */
+let trouble = null;
+let loginError = "";
 /** The page to which the user returns by clearing the field Find. */
 let beforeFind = "/";
 
@@ -31,13 +35,15 @@ const live = new Live(receive, () => {
 
 function receive(message) {
   if (message.refused) return showSignIn();
-  isFull = Boolean(message.full);
-  if (isFull) return show();
+  trouble = message.full ? "Too many tabs are open. Close some, then this one goes on." : message.error;
+  if (trouble) return show();
   if (message.log) return add(message.log);
   clock.server = message.now;
   clock.arrived = performance.now() / 1000;
   lostAt = null;
   view = message.view;
+  if (loginError) report(`You are still logged in as ${view.user}. The new login has failed: ${loginError}`);
+  loginError = "";
   show();
 }
 
@@ -51,6 +57,7 @@ function show() {
     AREAS.map(([area, text, href]) => h("a", { href, "aria-current": view.area === area && "page" }, text)),
   );
   draw($("summary"), view.summary.map((item) => h("span", {}, cell(item))));
+  draw($("account"), view.user && account(view.user, showSignIn));
   draw($("main"), heading(view), view.parts.map(part));
   if (document.activeElement !== $("find")) fillFind();
 }
@@ -60,7 +67,7 @@ function fillFind() {
 }
 
 function banner() {
-  if (isFull) return h("p", {}, "Too many tabs are open. Close some, then this one goes on.");
+  if (trouble) return h("p", {}, trouble);
   if (lostAt) return h("p", {}, `No connection to the dashboard for ${age(lostAt)}. Trying again.`);
   if (!view?.lost) return null;
   const { at, reason, managers } = view.lost;
@@ -68,19 +75,21 @@ function banner() {
   return h("p", {}, `Outdated for ${age(at)}: ${reason}`, advice);
 }
 
-function showSignIn() {
-  view = lostAt = null;
-  isFull = false;
+async function showSignIn() {
+  live.close();
+  live.hasKey = false;
+  view = lostAt = trouble = null;
   show();
-  draw(
-    $("main"),
-    h(
-      "section",
-      { class: "empty" },
-      h("h1", {}, "Open the address that the command prints"),
-      h("p", {}, "An address works once. For another one, press Enter where ", h("code", {}, "pyswarm dashboard"), " runs."),
-    ),
-  );
+  document.title = "pyswarm";
+  for (const id of ["areas", "summary", "account", "main"]) draw($(id));
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+  const content = IS_HOSTED
+    ? await loginPage(loginError)
+    : [
+        h("h1", {}, "Open the address that the command prints"),
+        h("p", {}, "An address works once. For another one, press Enter where ", h("code", {}, "pyswarm dashboard"), " runs."),
+      ];
+  if (!live.hasKey) draw($("main"), h("section", { class: "empty login" }, content));
 }
 
 /** Open an address of this dashboard. With `replace`, the browser's button Back skips the present page. */
@@ -111,11 +120,18 @@ $("find").oninput = ({ target }) => {
 
 /** Open a session if the address has a token, and connect. */
 async function begin() {
-  await openSession();
+  await (IS_HOSTED ? logIn() : openSession()).catch(({ message }) => (loginError = message));
+  connect();
+}
+
+function connect() {
   live.close();
-  live.connect();
+  live.hasKey = Boolean(localStorage.getItem("key"));
+  if (live.hasKey) live.connect();
+  else showSignIn();
 }
 
 listen(open);
 addEventListener("hashchange", begin); // a new address in an open tab does not load the page again
+addEventListener("storage", ({ key }) => key === "key" && connect()); // another tab has logged in or out
 await begin();

@@ -3,14 +3,17 @@
 import { command, withCommands } from "./copy.js";
 import { openDialog } from "./dialog.js";
 import { draw, h } from "./dom.js";
-import { post } from "./live.js";
+import { IS_HOSTED, post } from "./live.js";
 
 const REPORT = 6000;
 let clearing = 0;
 
 /** Draw the buttons of a service, node or task. */
 export function buttons({ name, target, buttons }) {
-  const press = (button) => (button.command ? showCommand(name, button) : new Change(name, target, button));
+  const press = (button) => {
+    if (button.opens) return open(button.opens, "_blank", "noopener");
+    return button.command ? showCommand(name, button) : new Change(name, target, button);
+  };
   return h(
     "div",
     { class: "buttons" },
@@ -23,7 +26,7 @@ export function buttons({ name, target, buttons }) {
 function showCommand(name, { text, command: shown }) {
   const dialog = openDialog(`${text}: ${name}`);
   dialog.show(
-    h("p", {}, "Run this on a manager:"),
+    h("p", {}, IS_HOSTED ? "Run this in a terminal that is logged in:" : "Run this on a manager:"),
     command(shown),
     h("div", { class: "buttons" }, h("button", { type: "button", onclick: dialog.close }, "Close")),
   );
@@ -108,7 +111,7 @@ class Change {
 }
 
 /** Show the result of a change for some seconds. */
-function report(text) {
+export function report(text) {
   const result = document.getElementById("result");
   draw(result, h("p", {}, text));
   clearTimeout(clearing);

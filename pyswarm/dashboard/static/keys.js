@@ -14,7 +14,7 @@ const HELP = [
   ["g r", "Go to routes"],
   ["g v, g i", "Go to volumes, to images"],
   ["l", "Logs"],
-  ["s", "Command for a shell"],
+  ["s", "Shell"],
   ["?", "This help"],
 ];
 

@@ -2,6 +2,8 @@
 
 const RETRY = 1000;
 const MOST = 10000;
+/** Whether the gateway serves this page. `pyswarm dashboard` has no TLS. */
+export const IS_HOSTED = location.protocol === "https:";
 
 /** Exchange the one-time token in the address for the key of a session. */
 export async function openSession() {
@@ -12,13 +14,20 @@ export async function openSession() {
   if (answer?.key) localStorage.setItem("key", answer.key);
 }
 
-/** Send `body` and return the answer. An error has the server's message. */
-export async function post(path, body) {
-  const headers = { "Content-Type": "application/json", Authorization: `Bearer ${localStorage.getItem("key")}` };
+/** Send `body` and return the answer. An error has the server's message and status. */
+export async function post(path, body, key = localStorage.getItem("key")) {
+  const headers = { "Content-Type": "application/json", ...(key && { Authorization: `Bearer ${key}` }) };
   const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(body) });
   const answer = await response.json();
-  if (!response.ok) throw new Error(answer.message);
+  if (!response.ok) throw Object.assign(new Error(answer.message), { status: response.status });
   return answer;
+}
+
+/** Return a WebSocket. Its first message has the session's key, and what `first` returns. */
+export function openSocket(path, first) {
+  const socket = new WebSocket(`${IS_HOSTED ? "wss" : "ws"}://${location.host}${path}`);
+  socket.onopen = () => socket.send(JSON.stringify({ key: localStorage.getItem("key"), ...first() }));
+  return socket;
 }
 
 /**
@@ -31,19 +40,19 @@ export class Live {
     this.receive = receive;
     this.lose = lose;
     this.wait = RETRY;
+    /** Unset while there is no key, or after a refusal: the gateway counts each try as a failed login. */
+    this.hasKey = false;
     document.addEventListener("visibilitychange", () => (document.hidden ? this.close() : this.connect()));
   }
 
   connect() {
-    if (this.socket || document.hidden) return;
+    if (this.socket || document.hidden || !this.hasKey) return;
     clearTimeout(this.timer);
-    const socket = new WebSocket(`ws://${location.host}/live`);
+    const socket = openSocket("/live", () => ({ page: this.page() }));
     this.socket = socket;
-    socket.onopen = () => socket.send(JSON.stringify({ key: localStorage.getItem("key"), page: this.page() }));
     socket.onmessage = (event) => {
       const message = JSON.parse(event.data);
-      this.wait = RETRY;
-      if (message.refused) this.close();
+      if (message.view) this.wait = RETRY;
       this.receive(message);
     };
     socket.onclose = () => {

@@ -10,7 +10,7 @@ from core.settings.sidecars import SIDECAR_OF
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.dashboard.views.autoscale import range_of
-from pyswarm.dashboard.views.parts import View
+from pyswarm.dashboard.views.parts import View, link
 from pyswarm.dashboard.views.tasks import is_between_runs, node_name
 
 
@@ -29,12 +29,12 @@ def digest(spec: object) -> str:
     return hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def service_buttons(service: api.Service) -> View:
+def service_buttons(service: api.Service, has_terminal: bool = False) -> View:
     """Return the buttons for a service. A button with the key `field` asks the user for a value."""
     mode: api.Mode = service["Spec"]["Mode"]
     image = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].partition("@")[0]
     buttons: list[View] = [
-        _shell(service["Spec"]["Name"]),
+        _shell(service["Spec"]["Name"], has_terminal),
         *_count_buttons(service),
         {"name": "image", "text": "Change image", "field": {"label": "Image", "value": image, "kind": "text"}},
         {"name": "restart", "text": "Restart"},
@@ -75,14 +75,15 @@ def node_buttons(node: api.Node, has_volumes: bool = False) -> View:
     return _with_target("nodes", node_name({node["ID"]: node}, node["ID"]), node, [button])
 
 
-def task_buttons(name: str) -> View:
+def task_buttons(name: str, has_terminal: bool = False) -> View:
     """Return the buttons for the task `name`."""
-    return {"name": name, "buttons": [_shell(name)]}
+    return {"name": name, "buttons": [_shell(name, has_terminal)]}
 
 
-def _shell(reference: str) -> View:
-    """Return the button that shows how to open a shell in a task."""
-    return {"name": "shell", "text": "Shell", "command": f"pyswarm exec {reference}"}
+def _shell(reference: str, has_terminal: bool) -> View:
+    """Return the button that opens a shell in a task, or that shows how to open one."""
+    how = {"opens": link("terminal", reference)} if has_terminal else {"command": f"pyswarm exec {reference}"}
+    return {"name": "shell", "text": "Shell", **how}
 
 
 def _with_target(collection: str, name: str, item: api.Service | api.Node, buttons: Sequence[View]) -> View:

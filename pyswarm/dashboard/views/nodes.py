@@ -56,7 +56,7 @@ def node_page(context: Context) -> View:
     return {
         "title": _name(node),
         "area": "nodes",
-        "heading": {"facts": _facts(node), "actions": None if context.is_read_only else buttons},
+        "heading": {"facts": _facts(node), "actions": buttons if context.has_buttons() else None},
         "parts": [
             *problem_parts(context),
             *plots(context.usage.nodes.get(node["ID"]), node["ID"]),

@@ -108,6 +108,8 @@ def view_of(context: Context) -> View:
 def _common(cluster: Cluster, now: float) -> View:
     """Return the summary of the cluster. If the data is outdated, also return the reason."""
     shown: View = {"summary": _summary(cluster), "node": node_name(cluster.nodes, cluster.own_id)}
+    if cluster.login is not None:
+        shown["user"] = cluster.login["User"]
     if cluster.lost_at is not None and (now > cluster.lost_at + _LOST_SECONDS or not cluster.is_complete):
         shown["lost"] = {"at": cluster.lost_at, "reason": cluster.lost_reason, "managers": cluster.managers}
     return shown

@@ -44,6 +44,10 @@ class Context:
     usage: Usage = NO_USAGE
     is_read_only: bool = False
 
+    def has_buttons(self, name: str = "") -> bool:
+        """Return whether the user can change the stack, or its object, with this name. Nodes have no name here."""
+        return not self.is_read_only and self.cluster.may_change(name)
+
 
 @dataclass(frozen=True)
 class Column(Generic[T]):

@@ -57,7 +57,7 @@ def service_page(context: Context) -> View:
         "heading": {
             "facts": _facts(cluster, service),
             "tabs": tabs(page, ("service", name), TABS),
-            "actions": None if context.is_read_only else service_buttons(service),
+            "actions": service_buttons(service, cluster.has_terminal) if context.has_buttons(name) else None,
         },
         "parts": parts[_tab(page)](context, service),
     }

@@ -55,7 +55,7 @@ def stack_page(context: Context) -> View:
     releases, tab = releases_of(context.cluster, name), context.page.path[2:]
     running = _show_count(_count(context.cluster, name, services))
     shown = facts(Services=str(len(services)), Running=running, Release=last_release(releases))
-    actions = None if context.is_read_only else release_buttons(name, releases)
+    actions = release_buttons(name, releases) if context.has_buttons(name) else None
     if tab == ("releases",):
         parts = [releases_table(context, releases)]
     else:

@@ -53,14 +53,15 @@ def task_page(context: Context) -> View:
     if task is None:
         return {**missing("task", short_id(task_id)), "area": "services"}
     is_log = context.page.path[2:] == ("logs",)
-    has_shell = is_running(cluster, task) and not context.is_read_only
+    name = name_of(cluster, task)
+    has_shell = is_running(cluster, task) and context.has_buttons(name)
     return {
-        "title": name_of(cluster, task),
+        "title": name,
         "area": "services",
         "heading": {
             "facts": [*_facts(cluster, task), *group_facts(cluster, task)],
             "tabs": tabs(context.page, ("task", task_id), TABS),
-            "actions": task_buttons(name_of(cluster, task)) if has_shell else None,
+            "actions": task_buttons(name, cluster.has_terminal) if has_shell else None,
         },
         "parts": [log_part(cluster.services.get(task["ServiceID"]), f"/tasks/{task_id}/logs")]
         if is_log

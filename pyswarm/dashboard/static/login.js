@@ -1,0 +1,101 @@
+// Logins to the gateway's dashboard: with an invitation, or through the OIDC provider. The token is the session's key.
+
+import { command } from "./copy.js";
+import { openDialog } from "./dialog.js";
+import { h } from "./dom.js";
+import { post } from "./live.js";
+
+const button = (text, onclick, type = "button") => h("button", { type, onclick }, text);
+const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)));
+const base64url = (bytes) => btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+
+/** Log in if the address has an invitation or the provider's response, and remove that from the address. */
+export async function logIn() {
+  const { hash, pathname, search } = location;
+  if (pathname === "/callback") return keep(await returnFromProvider(new URLSearchParams(search)));
+  history.replaceState(null, "", pathname + search);
+  const invitation = hash.match(/[#,](psi_[\w-]+)/)?.[1];
+  if (invitation) await keep(await post("/login/invitation", { Invitation: invitation, Device: "browser" }, null));
+}
+
+/** Store the token of a new login. The present token may be its user's only one, so a link does not simply replace it. */
+async function keep({ User, ExpiresAt, Token }) {
+  const present = localStorage.getItem("key") && (await post("/me", {}).catch(() => null));
+  const stays =
+    present &&
+    (present.User === User
+      ? Date.parse(present.ExpiresAt) >= Date.parse(ExpiresAt)
+      : !confirm(`This browser is logged in as ${present.User}. Forget that login, and continue as ${User}?`));
+  if (stays) await post("/logout", {}, Token);
+  else localStorage.setItem("key", Token);
+}
+
+async function goToProvider({ AuthorizationEndpoint, ClientID, RedirectURI }) {
+  const [state, nonce, verifier] = [random(), random(), random()];
+  sessionStorage.setItem("oidc", JSON.stringify({ state, nonce, verifier, page: location.href }));
+  const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(verifier));
+  const client = { response_type: "code", client_id: ClientID, redirect_uri: RedirectURI, scope: "openid email" };
+  const proof = { state, nonce, code_challenge: base64url(new Uint8Array(digest)), code_challenge_method: "S256" };
+  const address = new URL(AuthorizationEndpoint);
+  for (const [name, value] of Object.entries({ ...client, ...proof })) address.searchParams.set(name, value);
+  location.assign(address);
+}
+
+function returnFromProvider(query) {
+  const begun = JSON.parse(sessionStorage.getItem("oidc"));
+  sessionStorage.removeItem("oidc");
+  history.replaceState(null, "", begun?.page ?? "/");
+  if (!begun || query.get("state") !== begun.state) throw new Error("This login was not begun in this tab. Try again.");
+  if (!query.has("code")) throw new Error(`The provider has refused the login: ${query.get("error_description") ?? query.get("error")}`);
+  return post("/login/oidc", { Code: query.get("code"), Verifier: begun.verifier, Nonce: begun.nonce }, null);
+}
+
+/** Return the content of the login page. `error` says why the last login has failed. */
+export async function loginPage(error) {
+  const response = await fetch("/login/oidc").catch(() => null);
+  const provider = await response?.json().catch(() => null);
+  const reason = error || (!response?.ok && response?.status !== 404 && provider?.message);
+  return [
+    h("h1", {}, "Log in to pyswarm"),
+    reason ? h("p", { class: "tone bad", role: "alert" }, reason) : null,
+    response?.ok &&
+      h("p", {}, button(`Log in with ${new URL(provider.AuthorizationEndpoint).host}`, () => goToProvider(provider), "submit")),
+    h("p", {}, "If your terminal is logged in, open the link that this command prints: ", command("pyswarm dashboard")),
+    h("p", {}, "Otherwise, ask an admin for an invitation, and open it in this browser. A link works once."),
+  ];
+}
+
+/** Draw who is logged in, with the buttons for this login. `leave` is called after a logout. */
+export function account(user, leave) {
+  return [h("strong", {}, user), button("Log in on a terminal", invite), button("Log out", () => logOut(leave))];
+}
+
+async function invite() {
+  const dialog = openDialog("Log in on a terminal");
+  const content = await post("/invitation", {}).then(
+    ({ Link }) => [
+      h("p", {}, "Run ", h("code", {}, "pyswarm login"), ", and paste this link. It works once. The terminal's login ends with this one."),
+      command(Link),
+    ],
+    ({ message }) => h("p", { class: "tone bad", role: "alert" }, message),
+  );
+  dialog.show(content, h("div", { class: "buttons" }, button("Close", dialog.close)));
+}
+
+function logOut(leave) {
+  const dialog = openDialog("Log out");
+  const end = async () => {
+    const error = await post("/logout", {}).then(() => null, (error) => error);
+    if (error && error.status !== 401) return show(error.message);
+    localStorage.removeItem("key");
+    dialog.close();
+    leave();
+  };
+  const show = (error) =>
+    dialog.show(
+      h("p", {}, "This also logs out the terminals that you logged in from this browser. You may need a new invitation to return."),
+      error && h("p", { class: "tone bad", role: "alert" }, error),
+      h("div", { class: "buttons" }, button("Cancel", dialog.close), button("Log out", end, "submit")),
+    );
+  show();
+}

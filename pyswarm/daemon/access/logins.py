@@ -40,10 +40,12 @@ class Sessions:
         self._callers: dict[asyncio.Transport, Caller] = {}
 
     def caller_of(self, request: web.Request) -> Caller | None:
-        """Return the user of the request's connection, if any. Raises Unauthenticated if its rights have changed."""
-        caller = self._callers.get(request.transport) if request.transport else None
-        if caller is not None and not self._is_current(caller):
+        """Return the user of the request's connection, if any. Raises Unauthenticated if its token has ended."""
+        if (known := self._callers.get(request.transport) if request.transport else None) is None:
+            return None
+        if (caller := self._current(known)) is None:
             raise InvalidToken
+        self.bind(request, caller)
         return caller
 
     def bind(self, request: web.Request, caller: Caller) -> None:
@@ -68,18 +70,19 @@ class Sessions:
                 confirmed_at = monotonic()
             is_cut_off = monotonic() - confirmed_at > NO_LEADER_SECONDS
             for transport, caller in tuple(self._callers.items()):
-                if is_cut_off or transport.is_closing() or not self._is_current(caller):
+                if is_cut_off or transport.is_closing() or self._current(caller) != caller:
                     del self._callers[transport]
                     transport.abort()
 
-    def _is_current(self, caller: Caller) -> bool:
+    def _current(self, caller: Caller) -> Caller | None:
+        """Return the caller with its present rights, or None if its token has ended."""
         if (view := self._node.view()) is None or gateway_of(view) is None:
-            return False
+            return None
         try:
             user, _ = find_token(view, caller.token.digest, time_ns())
         except Unauthenticated:
-            return False
-        return rights_of(view, user) == caller.rights
+            return None
+        return replace(caller, rights=rights_of(view, user))
 
 
 SESSIONS: web.AppKey[Sessions] = web.AppKey("sessions")

@@ -6,7 +6,7 @@ from dataclasses import replace
 from time import monotonic
 from typing import Any, NoReturn
 
-from manager.teams.policy import violations
+from manager.teams.policy import violations_of_task
 
 from core.errors import NotFound, PermissionDenied, ResourceExhausted
 from core.model import Image, Task
@@ -104,9 +104,8 @@ class _Streams(_Refusing):
         """Refuse a task that has more rights than its team's policy allows now. A shell in it would have them too."""
         self._control.require(task.service_name)
         view = self._node.view()
-        if view is None or (service := view.service(task.service_id)) is None:
-            raise NotFound(f"service {task.service_name} not found")
-        if broken := violations(view, replace(service.spec, task=task.spec)):
+        assert view is not None, "this is a manager"
+        if broken := violations_of_task(view, task):
             raise PermissionDenied(f"{task.service_name} must follow its team's policy first: {broken[0]}")
 
     async def _own_usage(self, frames: AsyncIterable[StreamFrame]) -> AsyncIterator[StreamFrame]:

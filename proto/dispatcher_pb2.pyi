@@ -614,11 +614,13 @@ class RouterSettings(_message.Message):
     TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
     ACME_THUMBPRINT_FIELD_NUMBER: _builtins.int
     ACCESS_LOG_FIELD_NUMBER: _builtins.int
+    GATEWAY_FIELD_NUMBER: _builtins.int
     http_port: _builtins.int
     https_port: _builtins.int
     tls: _builtins.bool
     acme_thumbprint: _builtins.str
     access_log: _builtins.bool
+    gateway: _builtins.str
     @_builtins.property
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -630,10 +632,11 @@ class RouterSettings(_message.Message):
         trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
         acme_thumbprint: _builtins.str = ...,
         access_log: _builtins.bool = ...,
+        gateway: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme_thumbprint", b"acme_thumbprint", "http_port", b"http_port", "https_port", b"https_port", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme_thumbprint", b"acme_thumbprint", "gateway", b"gateway", "http_port", b"http_port", "https_port", b"https_port", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -19,6 +19,8 @@ class RouterSettings:
     acme_thumbprint: str = ""
     """Part of the response to an HTTP-01 challenge; empty without an ACME account."""
     access_log: bool = False
+    gateway: str = ""
+    """The gateway's HOST:PORT, to which requests for its host name are redirected."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from manager.diagnosis.route_check import RouteCheck
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
 from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind, about, subject_of
+from manager.routing.certificates.findings import of_gateway
 from manager.state.store import View
 from manager.storage.paths.advice import of_paths
 from manager.storage.targets import of_targets
@@ -23,7 +24,13 @@ _ORDER = {kind: number for number, kind in enumerate(SubjectKind)}
 
 def of_objects(view: View, now: int) -> list[Finding]:
     """Return the findings about all objects except services."""
-    of_data = (*of_volumes(view, now), *of_targets(view, now), *of_paths(view), *of_images(view))
+    of_data = (
+        *of_volumes(view, now),
+        *of_targets(view, now),
+        *of_gateway(view, now),
+        *of_paths(view),
+        *of_images(view),
+    )
     return [*_of_versions(view), *of_notifiers(view), *of_nodes(view), *of_data, *of_releases(view, now)]
 
 

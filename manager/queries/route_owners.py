@@ -8,6 +8,7 @@ from core.model.routes import Route
 from core.settings.labels import STACK
 from core.settings.routes import is_wildcard, tls_of, wildcard_of
 from core.settings.service import settings_of
+from manager.queries.teams import gateway_of
 from manager.state.store import View
 
 
@@ -33,6 +34,8 @@ def route_conflict(view: View, spec: ServiceSpec, former: ServiceSpec | None, wi
     routes = new_routes(spec, former)
     if not routes:
         return ""
+    if (gateway := gateway_of(view)) and any(gateway.spec.host in route.hosts for route in routes):
+        return f"the host name {gateway.spec.host} belongs to the gateway: use another name"
     others = {service.spec.name: service.spec for service in _neighbours(view, routes)}
     others.pop(spec.name, None)
     if with_stack:

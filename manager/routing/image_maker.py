@@ -11,13 +11,13 @@ from core.docker.images import KEY_BYTES
 from core.errors import PyswarmError
 from core.ids import new_id
 from core.logs import logger
-from core.model import Image, Node, Router, Service
+from core.model import Gateway, Image, Node, Router, Service
 from core.settings.service import settings_of
 from manager.images.holders import is_candidate, is_up
 from manager.images.manifests import LocalBlobs, read_image
 from manager.routing.haproxy_files import HostProxy, find_haproxy, image_blobs
 from manager.routing.image import IMAGE_NAME, is_upgrade, lacks_image, set_default_image
-from manager.routing.settings import change_router, routed_service, router_of
+from manager.routing.settings import change_router, router_of, router_user
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, EventKind, Store
 
@@ -67,7 +67,7 @@ class RouterImageMaker:
                 if is_due := now() >= upgrade_at:
                     upgrade_at = now() + UPGRADE_INTERVAL
                 is_lacking = lacks_image(self._store)
-                if is_lacking and routed_service(self._store) is not None:
+                if is_lacking and router_user(self._store):
                     if self._is_ready():
                         await self._provide()
                     await asyncio.sleep(delay)
@@ -89,7 +89,7 @@ class RouterImageMaker:
         if isinstance(item, Node):  # it may have had the last copy
             is_lost = event.kind is EventKind.DELETE or not is_up(item)
             return is_lost and bool(self._store.find(Image, "node", item.id))
-        return isinstance(item, Router | Image)
+        return isinstance(item, Router | Image | Gateway)
 
     def _is_ready(self) -> bool:
         """Return whether this node can hold an image."""

@@ -7,7 +7,7 @@ from core.host_addresses import with_address
 from core.model import Gateway, PortConfig, Protocol, RouterSpec, Service, ServiceSpec
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.settings.routes import HTTP_PORT, HTTPS_PORT, is_router
-from manager.routing.settings import routed_service, router_of
+from manager.routing.settings import router_of, router_user
 from manager.state.store import View
 
 
@@ -51,10 +51,10 @@ def check_new_ports(view: View, spec: ServiceSpec, former: ServiceSpec | None) -
     settings = router_of(view).spec
     for port in ports_of(spec):
         is_new = former is None or port not in ports_of(former)
-        if is_new and (flag := _flag_for(settings, port)) and (routed := routed_service(view)) is not None:
+        if is_new and (flag := _flag_for(settings, port)) and (user := router_user(view)):
             raise InvalidArgument(
                 f"service {spec.name} cannot publish port {_shown(port)}: the router uses it for routes, such as those "
-                f"of service {routed.spec.name}. Use a route in place of the port, publish another port, or move the "
+                f"of {user}. Use a route in place of the port, publish another port, or move the "
                 f"router with `pyswarm router update {flag} PORT`"
             )
 

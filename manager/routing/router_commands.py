@@ -13,7 +13,7 @@ from manager.images.catalog import with_pinned_image
 from manager.routing import router_keeper
 from manager.routing.certificates.acme.validation import validate_acme_settings
 from manager.routing.ports import own_ports, port_conflict, router_ports
-from manager.routing.settings import change_router, routed_service, router_of, router_service
+from manager.routing.settings import change_router, router_of, router_service, router_user
 from manager.state.store import Transaction, View
 
 MAX_TRUSTED_PROXIES = 100
@@ -32,7 +32,7 @@ def update_router(tx: Transaction, version: int, spec: RouterSpec, restart: bool
     spec = replace(spec, trusted_proxies=_networks(spec.trusted_proxies), image=_pinned(tx, spec.image))
     _check_numbers(tx, spec)
     validate_acme_settings(spec.acme)
-    if router_ports(spec) != router_ports(router.spec) and routed_service(tx) and (conflict := port_conflict(tx, spec)):
+    if router_ports(spec) != router_ports(router.spec) and router_user(tx) and (conflict := port_conflict(tx, spec)):
         raise InvalidArgument(conflict)
     change_router(tx, spec=spec)
     if (service := router_service(tx)) is not None:

@@ -1,4 +1,4 @@
-"""Keeps the router's service while any service has a route."""
+"""Keeps the router's service while any service has a route, or the gateway needs it for its certificate."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -11,6 +11,7 @@ from core.model import (
     Cluster,
     ContainerSpec,
     EndpointSpec,
+    Gateway,
     Image,
     LogDriver,
     Node,
@@ -34,7 +35,7 @@ from manager.queries.nodes import is_usable, must_leave, node_changed
 from manager.queries.tasks import example_task, is_live
 from manager.routing.image import build_of, default_image, failed_image, give_up_failed_image, lacks_image
 from manager.routing.ports import port_conflict, router_ports
-from manager.routing.settings import routed_service, router_of, router_service
+from manager.routing.settings import router_of, router_service, router_user, validates_gateway
 from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import current_requirements
@@ -84,15 +85,17 @@ class RouterKeeper:
             has_routes = event.kind is not EventKind.DELETE and settings_of(item.spec).routes
             (self._routed.add if has_routes else self._routed.discard)(item.id)
             return not self._routed or is_router(item.spec.task) or router_service(view) is None
-        if not self._routed:
+        if isinstance(item, Gateway | Router):
+            return True
+        if not (self._routed or validates_gateway(view)):
             return False
         if isinstance(item, Task):
             return is_router(item)
-        return isinstance(item, Router | Image | Cluster) or node_changed(event)
+        return isinstance(item, Image | Cluster) or node_changed(event)
 
     def _keep(self, tx: Transaction, now: int) -> int | None:
         service = router_service(tx)
-        if not self._routed or level_of(tx) < SINCE:
+        if not (self._routed or validates_gateway(tx)) or level_of(tx) < SINCE:
             if service is not None:
                 tx.change(service, changed_by=_CLUSTER)  # the Raft log entry of the deletion contains `changed_by`
                 tx.delete(Service, service.id)
@@ -108,7 +111,7 @@ class RouterKeeper:
 def problem_of(view: View) -> str:
     """Return why routes exist, but the router's service cannot be created or cannot start tasks; else nothing."""
     if router_service(view) is None:
-        return _obstacle(view) if routed_service(view) is not None else ""
+        return _obstacle(view) if router_user(view) else ""
     return _image_problem(view) if lacks_image(view) else ""
 
 

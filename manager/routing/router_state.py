@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from core.codec import encode
-from core.model import Certificate, Node, NodeState, Router, Service, Task, TaskState
+from core.model import Certificate, Gateway, Node, NodeState, Router, Service, Task, TaskState
 from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings
 from core.settings.canary import share_of
 from core.settings.routes import is_router
@@ -42,7 +42,7 @@ class RouterTable:
         self.version = self._settings_at = version
         self.routers: dict[str, set[str]] = {}
         """Maps node ids to the ids of the node's unfinished router tasks."""
-        self._settings = _settings_of(router_of(view))
+        self._settings = _settings_of(view)
         self._claims = RouteClaims()
         self._routed: dict[str, ServiceServers] = {}
         """The keys are the ids of the services with routes."""
@@ -133,7 +133,7 @@ class RouterTable:
                 outdated.tasks.update((task.id, task.service_id) for task in view.tasks_of_node(item.id))
         elif isinstance(item, Certificate):
             outdated.certificates.add(item.spec.name)
-        elif isinstance(item, Router) and (settings := _settings_of(router_of(view))) != self._settings:
+        elif isinstance(item, Router | Gateway) and (settings := _settings_of(view)) != self._settings:
             self._settings, self._settings_at = settings, version
             self._changed(version)
 
@@ -204,10 +204,13 @@ class RouterTable:
         self._messages.clear()
 
 
-def _settings_of(router: Router) -> RouterSettings:
+def _settings_of(view: View) -> RouterSettings:
+    router, gateway = router_of(view), next((f"{item.spec.host}:{item.spec.port}" for item in view.all(Gateway)), "")
     spec, account = router.spec, router.acme_account
     thumbprint = account.thumbprint if account is not None else ""
-    return RouterSettings(spec.http_port, spec.https_port, spec.tls, spec.trusted_proxies, thumbprint, spec.access_log)
+    return RouterSettings(
+        spec.http_port, spec.https_port, spec.tls, spec.trusted_proxies, thumbprint, spec.access_log, gateway
+    )
 
 
 def _reach_of(node: Node) -> tuple[bool, int, tuple[str, ...]]:

@@ -3,8 +3,10 @@
 from typing import Any
 
 from core.model import Router, Service
-from core.settings.routes import ROUTER_NAME, is_router
+from core.settings.acme import has_consent, uses_dns_challenge
+from core.settings.routes import ROUTER_NAME, is_internal, is_router
 from core.settings.service import settings_of
+from manager.queries.teams import gateway_of
 from manager.state.store import Transaction, View
 from manager.state.store.fast_replace import changed
 
@@ -30,6 +32,15 @@ def router_service(view: View) -> Service | None:
     return service if service is not None and is_router(service.spec.task) else None
 
 
-def routed_service(view: View) -> Service | None:
-    """Return one of the services that have routes, if any. This may read all services."""
-    return next((service for service in view.services() if settings_of(service.spec).routes), None)
+def router_user(view: View) -> str:
+    """Return what needs the router, such as `service web`; empty if nothing does. This may read all services."""
+    users = (f"service {service.spec.name}" for service in view.services() if settings_of(service.spec).routes)
+    return next(users, "the gateway" if validates_gateway(view) else "")
+
+
+def validates_gateway(view: View) -> bool:
+    """Return whether the router must respond to the ACME challenges for the gateway's host name."""
+    gateway, acme = gateway_of(view), router_of(view).spec.acme
+    if gateway is None or is_internal(gateway.spec.host):
+        return False
+    return has_consent(acme) and not uses_dns_challenge(acme, gateway.spec.host)

@@ -92,6 +92,10 @@ class Client:
         return self._tunnel.login if self._tunnel else None
 
     @property
+    def is_admin(self) -> bool:
+        return self.gateway is None or self.gateway["Admin"]
+
+    @property
     def socket_path(self) -> str:
         """The path of a socket on this machine that leads to the daemon. A remote client logs in for it."""
         if self._tunnel is not None:

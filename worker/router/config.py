@@ -28,6 +28,7 @@ _MIN_REMOVED_SERVERS = 2_000
 _MAX_TRUSTED_HOPS = 3
 _SMALL_BODY = 32_000
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")
+_GATEWAY = re.compile(r"([a-z0-9][a-z0-9.-]*):[0-9]+")
 _POOL = "pool-max-conn -1 pool-purge-delay 5s"
 """HAProxy's defaults. Version 2.6 lacks them after `add server`, and would open a connection for each request."""
 _CHECKS = "check inter 30s fastinter 1s downinter 1s fall 3 rise 1 observe layer4 error-limit 1"
@@ -218,6 +219,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         _ACCESS_LOG * layout.settings.access_log,
         _HOSTS,
         _lines(_challenge_rules(layout.settings)),
+        _lines(_gateway_rules(layout.settings)),
         _ROUTING,
         _lines(_redirect_rules(layout.settings)),
         _FORWARDING,
@@ -302,6 +304,11 @@ def _challenge_rules(settings: RouterSettings) -> Iterator[str]:
             f" if {{ path_beg {CHALLENGE_PATH}/ }} {{ path_reg '^{CHALLENGE_PATH}/[A-Za-z0-9_-]+$' }}"
             f" !{{ var(req.site),concat(no-acme),map_beg({MAP}) -m found }}"
         )
+
+
+def _gateway_rules(settings: RouterSettings) -> Iterator[str]:
+    if found := _GATEWAY.fullmatch(settings.gateway):
+        yield f"  http-request redirect location https://{found[0]}/ if {{ var(req.host) -m str {found[1]} }}"
 
 
 def _header_rules(settings: RouterSettings) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from core.errors import InvalidArgument
 from core.model import Certificate, CertificateSpec
 from core.model.certificates import INTERNAL, OWN, ROOT
+from manager.queries.teams import gateway_of
 from manager.routing.certificates.keeper import ROOT_SPEC
 from manager.state.store import Transaction, lookup
 
@@ -30,6 +31,8 @@ def remove(tx: Transaction, ref: str) -> None:
     certificate = lookup(tx, Certificate, ref)
     name = certificate.spec.name
     if name == ROOT:
+        if gateway_of(tx) is not None:
+            raise InvalidArgument("the gateway's clients trust this root: run `pyswarm gateway disable` first")
         if signed := next((each for each in tx.all(Certificate) if _is_internal_leaf(each)), None):
             raise InvalidArgument(f"the root has signed the certificate of {signed.spec.name}: remove its routes first")
     elif certificate.is_used:

@@ -1,11 +1,16 @@
-"""Findings about the certificate of a route's host name."""
+"""Findings about the certificate of a route's or the gateway's host name."""
 
 from collections.abc import Iterator
 
 from core.clock import SECOND
 from core.model.certificates import OWN
-from manager.queries.finding import Code, Finding, Remedy, Severity
-from manager.routing.certificates.choice import Choice, expires_soon
+from core.settings.acme import has_consent
+from core.settings.routes import AUTO, is_internal
+from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
+from manager.queries.teams import gateway_of
+from manager.routing.certificates.choice import Choice, certificate_for, expires_soon
+from manager.routing.settings import router_of
+from manager.state.store import View
 
 _HOUR = 3600 * SECOND
 _DAY = 24 * _HOUR
@@ -42,6 +47,17 @@ def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> It
         yield Finding(
             Code.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy, command=command
         )
+
+
+def of_gateway(view: View, now: int) -> list[Finding]:
+    """Return what is wrong with the gateway's certificate for browsers. Commands do not need it."""
+    if (gateway := gateway_of(view)) is None:
+        return []
+    host = gateway.spec.host
+    if is_internal(host) or has_consent(router_of(view).spec.acme):
+        return about(CLUSTER, of_certificate(certificate_for(view, host, AUTO), host, True, now))
+    message, command = f"browsers get no certificate for {host}", "pyswarm router update --acme-accept-terms"
+    return [Finding(Code.CERTIFICATE, Severity.NOTE, message, "to order one", command=command, subject=CLUSTER)]
 
 
 def _roughly(duration: int) -> str:

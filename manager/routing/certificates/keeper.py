@@ -1,4 +1,4 @@
-"""Keeps a Certificate object for each name that routes need, and copies own certificates from their secrets."""
+"""Keeps a Certificate object for each name that routes or the gateway need, and copies own ones from their secrets."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -6,7 +6,7 @@ from dataclasses import replace
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument
 from core.ids import IdSource
-from core.model import Certificate, CertificateSpec, Router, Secret, Service
+from core.model import Certificate, CertificateSpec, Gateway, Router, Secret, Service
 from core.model.certificates import ACME, INTERNAL, OWN, ROOT
 from core.settings.acme import directory_of
 from core.settings.routes import SECRET, SINCE, is_internal
@@ -54,6 +54,8 @@ class CertificateKeeper:
     def start(self, tx: Transaction, now: int) -> int | None:
         for service in tx.services():
             self._change_needs(service.id, set(), names_needed_by(service))
+        for gateway in tx.all(Gateway):
+            self._change_needs(gateway.id, set(), {gateway.spec.host})
         self._check_all(tx)
         return self.step(tx, (), now)
 
@@ -81,6 +83,9 @@ class CertificateKeeper:
                 self._change_needs(item.id, names_needed_by(item), set())
             elif before is None or before.spec.labels != item.spec.labels:
                 self._change_needs(item.id, names_needed_by(before) if before else set(), names_needed_by(item))
+        elif isinstance(item, Gateway):
+            hosts = set() if event.kind is EventKind.DELETE else {item.spec.host}
+            self._change_needs(item.id, {old.spec.host} if isinstance(old, Gateway) else set(), hosts)
         elif isinstance(item, Certificate):
             self._names.add(item.spec.name)
             if item.spec.name == ROOT:
@@ -115,7 +120,9 @@ class CertificateKeeper:
         if name == ROOT:
             return
         stored = tx.named(Certificate, name)
-        is_used = name in self._users and router_of(tx).spec.tls
+        is_used = name in self._users and (
+            router_of(tx).spec.tls or any(gateway.spec.host == name for gateway in tx.all(Gateway))
+        )
         if stored is None:
             if is_used and (issuer_of(name) != INTERNAL or self._keep_root(tx)):
                 spec = CertificateSpec(name, issuer=issuer_of(name))

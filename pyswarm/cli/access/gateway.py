@@ -7,13 +7,17 @@ import click
 
 from core.errors import PyswarmError
 from core.ports import GATEWAY_PORT
+from core.settings.acme import has_consent
+from core.settings.routes import is_internal
 from core.settings.teams import SINCE
 from pyswarm.cli.output.printing import print_inspected, print_text
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import IntRange, inspect_format_option
+from pyswarm.cli.service.consent import consent_of, offer_consent_for
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.files import read_text
+from pyswarm.client.router import read_router
 from pyswarm.client.terminal_files import packed
 from pyswarm.common import api
 
@@ -60,6 +64,12 @@ def enable(
     if no_terminal or terminal or unless_not_found(client.get, GATEWAY) is None:
         body["Terminal"] = "" if no_terminal else base64.b64encode(_terminal_files(terminal)).decode()
     result = client.post(ApiPath[api.Gateway](f"{GATEWAY}/update"), body)
+    if not is_internal(result["Host"]):
+        offer_consent_for(client, result["Host"])
+        if not has_consent(consent_of(read_router(client)["Spec"]["ACME"])):
+            print_text(
+                "For a certificate that browsers trust, run `pyswarm router update --acme-accept-terms`.", err=True
+            )
     print_text(f"https://{result['Host']}:{result['Port']}")
     print_text(
         f"Open TCP port {result['Port']} of the managers in your firewall, and point {result['Host']} to them.\n"

@@ -16,8 +16,13 @@ from pyswarm.common import api
 def offer_consent(client: Client, specs: Iterable[api.ServiceSpec]) -> None:
     """In a terminal, ask for consent to the authority's terms if a route in the services' `specs` needs it."""
     routes = (route for spec in specs for route in valid_routes(spec.get("Labels") or {}))
-    name = next((host for route in routes for host in route.hosts if tls_of(route, host) == AUTO), None)
-    if name is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
+    if name := next((host for route in routes for host in route.hosts if tls_of(route, host) == AUTO), None):
+        offer_consent_for(client, name)
+
+
+def offer_consent_for(client: Client, name: str) -> None:
+    """In a terminal, ask an admin for the consent that a certificate for the host `name` needs."""
+    if not (sys.stdin.isatty() and sys.stderr.isatty() and client.is_admin):
         return
     router = read_router(client)["Spec"]
     settings = consent_of(router["ACME"])

@@ -121,7 +121,7 @@ class Building:
     def _builders(self) -> list[Builder]:
         arguments = (self._client, self._reporter.start_progress)
         own, node = ClientBuilder(*arguments), NodeBuilder(*arguments)
-        is_admin = self._client.gateway is None or self._client.gateway["Admin"]
+        is_admin = self._client.is_admin
         if self._choice == "node":
             if not is_admin:
                 raise PermissionDenied(

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from core.model import Certificate, CertificateSpec, Service
+from core.model import Certificate, CertificateSpec, Gateway, Service
 from core.model.certificates import ROOT
 from core.settings.service import settings_of
 from manager.routing.certificates.choice import name_for
@@ -63,7 +63,7 @@ async def _reference(request: web.Request) -> str:
 
 
 def _users(view: View) -> dict[str, list[str]]:
-    users: dict[str, list[str]] = {}
+    users = {gateway.spec.host: ["(the gateway)"] for gateway in view.all(Gateway)}
     for service in sorted(view.services(), key=lambda service: service.spec.name):
         for name in names_needed_by(service):
             users.setdefault(name, []).append(service.spec.name)

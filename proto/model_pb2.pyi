@@ -4633,12 +4633,15 @@ class NetworkService(_message.Message):
     NAMES_FIELD_NUMBER: _builtins.int
     VIRTUAL_IPS_FIELD_NUMBER: _builtins.int
     STACK_FIELD_NUMBER: _builtins.int
+    PRIVATE_NAMES_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     stack: _builtins.str
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def virtual_ips(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def private_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -4646,10 +4649,11 @@ class NetworkService(_message.Message):
         names: _abc.Iterable[_builtins.str] | None = ...,
         virtual_ips: _abc.Iterable[_builtins.str] | None = ...,
         stack: _builtins.str = ...,
+        private_names: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "service_id", b"service_id", "stack", b"stack", "virtual_ips", b"virtual_ips"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "private_names", b"private_names", "service_id", b"service_id", "stack", b"stack", "virtual_ips", b"virtual_ips"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -127,6 +127,8 @@ class NetworkService:
     """Empty if the service's name resolves to the addresses of its tasks."""
     stack: str = ""
     """The name of the service's stack, if any. Tasks find the names of their own stack first."""
+    private_names: tuple[str, ...] = ()
+    """Names that resolve only for the tasks of `stack`. Nodes of earlier versions do not resolve them at all."""
 
 
 @dataclass(frozen=True, slots=True)

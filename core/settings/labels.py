@@ -12,3 +12,6 @@ COMPOSE_PROJECT, COMPOSE_SERVICE = "com.docker.compose.project", "com.docker.com
 """On the containers of a stack, for tools that look for Compose's containers: the stack, and the name in its file."""
 TRIAL = "pyswarm.trial"
 """The label of a cluster that `pyswarm recover --trial` has made."""
+UNNAMED_VOLUMES = "io.pyswarm.unnamed-volumes"
+"""On a sidecar's container: the main container's unnamed volumes that it mounts. The engine does not remove them with
+the sidecar, nor with the main container while the sidecar exists."""

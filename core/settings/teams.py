@@ -1,17 +1,41 @@
 """Roles, and the rule by which a team owns objects: their names begin with one of its stacks."""
 
 import re
+from collections.abc import Callable
+from dataclasses import replace
 from enum import IntEnum
+from typing import NamedTuple
 
 from core.errors import InvalidArgument
-from core.model import TeamSpec
+from core.model import Resources, RunOptions, TaskSpec, TeamSpec
 from core.settings.label_families import quoted
+from core.units import format_size
 
 SINCE = 6
 """The first feature level with teams, users and the gateway."""
 _NAME = re.compile(r"(?=.{1,40}\Z)(?!cache\Z|pyswarm)[a-z0-9]+(?:-[a-z0-9]+)*", re.DOTALL)
 _STACK = re.compile(r"[^_./]*")
 NAME_RULE = "use up to 40 lower-case letters, digits and single hyphens, and neither `cache` nor `pyswarm...`"
+
+
+class Resource(NamedTuple):
+    """One part of a quota."""
+
+    flag: str
+    key: str
+    """Its name in the API."""
+    noun: str
+    show: Callable[[int], str] = str
+
+
+RESOURCES = (
+    Resource("tasks", "Tasks", "tasks"),
+    Resource("cpus", "NanoCPUs", "CPUs", lambda nano_cpus: f"{nano_cpus / 1e9:g}"),
+    Resource("memory", "MemoryBytes", "memory", format_size),
+    Resource("images", "ImageBytes", "images", format_size),
+    Resource("objects", "Objects", "objects"),
+)
+"""In the order of the fields of `Quota`."""
 
 
 class Access(IntEnum):
@@ -52,3 +76,33 @@ def owns(team: TeamSpec, stack: str) -> bool:
     """Return whether the team owns this stack."""
     matches = (stack.startswith(item[:-1]) if item.endswith("*") else stack == item for item in team.stacks)
     return any(matches) and is_team_name(stack)
+
+
+def is_own(team: TeamSpec, name: str) -> bool:
+    """Return whether the team owns the object with this name."""
+    return owns(team, stack_of(name))
+
+
+def covers(domain: str, host: str) -> bool:
+    """Return whether a team's domain includes a host name or wildcard. `*.example.com` includes all names below."""
+    return host.endswith(domain[1:]) if domain.startswith("*.") else host == domain
+
+
+def port_range(text: str) -> range:
+    """Return the ports of `8000` or `8000-8099`; none if the text is invalid."""
+    found = re.fullmatch(r"([1-9][0-9]{0,4})(?:-([0-9]{1,5}))?", text)
+    return range(int(found[1]), int(found[2] or found[1]) + 1) if found else range(0)
+
+
+def limits_of(team: TeamSpec, spec: TaskSpec) -> Resources:
+    """Return a task's limits, with the team's defaults where it has none. A default grows to the task's reservation."""
+    own, default = (spec.resources and spec.resources.limits) or Resources(), team.limits
+    reserved = (spec.resources and spec.resources.reservations) or Resources()
+    options = spec.container.run_options or RunOptions()
+    cpus = 0 if options.cpu_quota or options.cpu_period else default.nano_cpus  # the engine refuses both together
+    return replace(
+        own,
+        nano_cpus=own.nano_cpus or (cpus and max(cpus, reserved.nano_cpus)),
+        memory_bytes=own.memory_bytes or (default.memory_bytes and max(default.memory_bytes, reserved.memory_bytes)),
+        pids=own.pids or default.pids,
+    )

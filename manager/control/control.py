@@ -46,6 +46,7 @@ from core.model import (
 from core.model.autoscale import AutoscaleStatus
 from core.model.secrets_and_configs import kind_of
 from core.model.traffic import NO_REPORTS, RoutingStatus
+from core.settings.labels import STACK
 from core.settings.routes import route_fields
 from manager.control import cluster as clusters
 from manager.control import nodes, secrets_and_configs, services
@@ -89,7 +90,8 @@ from manager.state.version_skew import check_kind, too_new_error
 from manager.storage import targets
 from manager.storage.volumes import commands
 from manager.streams.watch import Changes, Selector, Watches
-from manager.teams import users
+from manager.teams import policy, users
+from manager.teams.quota import within_quota
 from proto import streams_pb2
 from raft import Member
 
@@ -196,7 +198,7 @@ class Control:
         await self._check_first_route(spec)
         now = self._clock.now()
         await self._replicator.update(
-            lambda tx: services.create_service(tx, service_id, catalog.with_pinned_image(tx, spec), now, by, with_stack)
+            lambda tx: services.create_service(tx, service_id, _pinned(tx, spec), now, by, with_stack)
         )
         return self._written(Service, service_id)
 
@@ -219,9 +221,7 @@ class Control:
         await self._check_first_route(spec, current)
         now = self._clock.now()
         await self._replicator.update(
-            lambda tx: services.update_service(
-                tx, service_id, version, catalog.with_pinned_image(tx, spec), now, by, with_stack
-            )
+            lambda tx: services.update_service(tx, service_id, version, _pinned(tx, spec), now, by, with_stack)
         )
         return self._written(Service, service_id)
 
@@ -289,6 +289,10 @@ class Control:
         self, specs: Sequence[ServiceSpec], removed: Sequence[str], secrets: Sequence[SecretSpec]
     ) -> None:
         await self._read_barrier()
+        for spec in specs:
+            policy.check_service(self._store, spec)
+        if specs and STACK in specs[0].labels:
+            policy.check_stack(self._store, specs[0].labels[STACK], (), [*removed, *(item.name for item in secrets)])
         try:
             await self._explain(
                 lambda scratch: check_stack_routes(scratch.tx, specs, removed, secrets, new_id, scratch.now)
@@ -432,7 +436,12 @@ class Control:
         check_size(command)
         check_kind(Volume, self._members(), self._store)
         made_id, now = new_id(), self._clock.now()
-        await self._replicator.update(lambda tx: commands.apply(tx, _by_name(tx, command), made_id, now))
+
+        def apply(tx: Transaction) -> None:
+            policy.check_volume_command(tx, command)
+            commands.apply(tx, _by_name(tx, command), made_id, now)
+
+        await self._replicator.update(apply)
 
     async def request_run(self, ref: str, is_check: bool) -> None:
         now = self._clock.now()
@@ -454,7 +463,12 @@ class Control:
         returns_to_default = not spec.image and bool(router_of(self._store).spec.image)
         if self._router_images is not None and (renew_image or returns_to_default):
             await self._router_images.check()
-        await self._replicator.update(lambda tx: router_commands.update_router(tx, version, spec, restart, by))
+
+        def update(tx: Transaction) -> None:
+            policy.check_settings(tx, spec)
+            router_commands.update_router(tx, version, spec, restart, by)
+
+        await self._replicator.update(update)
         if renew_image and self._router_images is not None:
             await self._router_images.renew()
 
@@ -467,11 +481,23 @@ class Control:
         check_size(spec)
         check_kind(Image, self._members(), self._store)
         made_id, key, now = new_id(), os.urandom(KEY_BYTES), self._clock.now()
-        return await self._replicator.update(lambda tx: catalog.add_image(tx, made_id, key, spec, node_id, now))
+
+        def add(tx: Transaction) -> str:
+            policy.check_object(tx, spec)
+            with within_quota(tx, spec.name):
+                return catalog.add_image(tx, made_id, key, spec, node_id, now)
+
+        return await self._replicator.update(add)
 
     async def tag_image(self, image_id: str, tag: str, labels: Mapping[str, str]) -> None:
         now = self._clock.now()
-        await self._replicator.update(lambda tx: catalog.tag_image(tx, image_id, tag, labels, now))
+
+        def finish(tx: Transaction) -> None:
+            if (image := tx.get(Image, image_id)) is not None:
+                policy.check_object(tx, replace(image.spec, labels=labels))
+            catalog.tag_image(tx, image_id, tag, labels, now)
+
+        await self._replicator.update(finish)
 
     async def remove_image(self, ref: str) -> None:
         await self._replicator.update(lambda tx: catalog.remove_image(tx, ref))
@@ -555,6 +581,12 @@ def _with_name(spec: ServiceSpec, service_id: str) -> ServiceSpec:
         spec = replace(spec, name=name_for(service_id))
     validate_service_spec(spec)
     return spec
+
+
+def _pinned(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """Return `spec` with its image's digest. The policy comes first, so that no error shows whether an image exists."""
+    policy.check_service(view, spec)
+    return catalog.with_pinned_image(view, spec)
 
 
 def _by_name(view: View, command: VolumeCommand) -> VolumeCommand:

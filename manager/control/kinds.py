@@ -11,6 +11,7 @@ from core.errors import InvalidArgument
 from core.model import (
     AttachedContainer,
     BackupTarget,
+    BackupTargetSpec,
     Certificate,
     Cluster,
     Config,
@@ -49,7 +50,7 @@ from manager.state.store.kinds import (
 from manager.storage import targets
 from manager.storage.paths import commands as paths
 from manager.storage.volumes import commands
-from manager.teams import gateway, teams, users
+from manager.teams import gateway, policy, teams, users
 
 T = TypeVar("T", bound=StoreObject)
 
@@ -102,6 +103,11 @@ def _secret_or_config_writes(kind: type[Secret] | type[Config]) -> Writes:
     )
 
 
+def _check_target(view: View, spec: BackupTargetSpec) -> None:
+    policy.check_settings(view, spec)
+    commands.check_target(view, spec)
+
+
 _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(Cluster, public=without_keys),
     ControlKind(Node, filters.filter_nodes),
@@ -121,7 +127,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(Task, filters.filter_tasks),
     ControlKind(AttachedContainer),
     ControlKind(Volume, filters.filter_volumes),
-    ControlKind(BackupTarget, writes=_checked_writes(BackupTarget, commands.check_target, targets.check_unused)),
+    ControlKind(BackupTarget, writes=_checked_writes(BackupTarget, _check_target, targets.check_unused)),
     ControlKind(Image, public=without_key),
     ControlKind(HostPath, writes=Writes(paths.check_spec, paths.adopt, paths.forget)),
     ControlKind(Router, public=without_router_keys),

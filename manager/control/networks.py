@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
@@ -13,8 +14,11 @@ from manager.networks.overlaps import overlapping
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.encryption import can_encrypt, encryption_problem, with_default_encryption
 from manager.queries.nodes import hostname_of
+from manager.queries.teams import shown_beside
 from manager.state.store import Transaction, View, lookup
 from manager.state.store.level import level_of
+from manager.teams import policy
+from manager.teams.quota import within_quota
 
 
 def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:
@@ -26,11 +30,14 @@ def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:
     Raise AlreadyExists for a name in use or a second ingress network, and InvalidArgument for a subnet in use. Raise
     FailedPrecondition for an encrypted network if no node supports it.
     """
-    objects.create(tx, Network, network_id, with_default_encryption(tx, spec), check_new_network)
+    policy.check_object(tx, spec)
+    with within_quota(tx, spec.name):
+        objects.create(tx, Network, network_id, with_default_encryption(tx, spec), check_new_network)
 
 
 def check_new_network(view: View, spec: NetworkSpec) -> None:
     """Raise the errors of `create_network`."""
+    policy.check_object(view, spec)
     if view.network_by_name(spec.name) is not None:
         raise AlreadyExists(f"network with name {spec.name} already exists")
     if spec.ingress:
@@ -97,12 +104,13 @@ def with_network_ids(view: View, spec: ServiceSpec) -> ServiceSpec:
 
 def _users(view: View, network: Network) -> Iterator[str]:
     """Yield the services and attached containers that use the network, such as `container web on node w1`."""
-    yield from (f"service {service.spec.name}" for service in view.services() if _needs(view, service, network))
+    shown = partial(shown_beside, view, network.spec.name)
+    yield from (f"service {shown(service.spec.name)}" for service in view.services() if _needs(view, service, network))
     for container in view.attached_containers():
         if network.id in container.network_ids:
             node = view.node(container.node_id)
             host = node.description.hostname if node is not None and node.description is not None else container.node_id
-            yield f"container {container.name or container.id} on node {host}"
+            yield f"container {shown(container.name or container.id)} on node {host}"
 
 
 def _needs(view: View, service: Service, network: Network) -> bool:

@@ -26,9 +26,12 @@ from manager.control.references import refers, users_of, versions_of
 from manager.control.services import with_spec
 from manager.control.superseding import note_change
 from manager.orchestrator.update_status import is_under_way
+from manager.queries.teams import shown_beside
 from manager.routing.canary_status import store_update
 from manager.routing.certificates.secret_checks import uses_of
 from manager.state.store import Transaction, View, lookup
+from manager.teams import policy
+from manager.teams.quota import within_quota
 
 _MAX_CHANGE = 512 << 10
 """The maximum size of one transaction's changes in bytes. An entry of the Raft log can have 1 MiB."""
@@ -44,7 +47,9 @@ def create(tx: Transaction, new_id: str, spec: SecretOrConfigSpec) -> None:
 
     Raise AlreadyExists for a name that is in use.
     """
-    objects.create(tx, kind_of(spec), new_id, spec)
+    policy.check_object(tx, spec)
+    with within_quota(tx, spec.name):
+        objects.create(tx, kind_of(spec), new_id, spec)
 
 
 def update(tx: Transaction, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
@@ -61,6 +66,7 @@ def update(tx: Transaction, item_id: str, version: int, spec: SecretOrConfigSpec
     same_template = spec.templating in ("", item.spec.templating)
     if spec.name != item.spec.name or spec.data not in (b"", item.spec.data) or not same_template:
         raise InvalidArgument("only updates to Labels are allowed")
+    policy.check_object(tx, spec)
     tx.update(with_labels(item, spec.labels))
 
 
@@ -86,11 +92,13 @@ def add_version(
     is_new = newest.spec.data != data and tx.secret_or_config((kind, new_id)) is None
     older = {key_of(version) for version in (versions if is_new else versions[:-1])}
     users = [] if keep_services else users_of(tx, older)
+    policy.check_users(tx, noun_of(kind), newest.spec.name, users)
     busy = [service for service in users if is_under_way(tx, service)]
     if busy:
         raise FailedPrecondition(
-            f"{_in_use(newest, busy)}. A new version cannot be created during an update or rollback of such a service: "
-            "wait until the update has ended. If the update is paused, update the service again or roll it back"
+            f"{_in_use(tx, newest, busy)}. A new version cannot be created during an update or rollback of such a "
+            "service: wait until the update has ended. If the update is paused, update the service again or roll it "
+            "back"
         )
     if is_new:
         newest, used = _supersede(tx, newest, data, new_id), len(data)
@@ -116,9 +124,10 @@ def remove(tx: Transaction, kind: SecretOrConfigKind, ref: str) -> None:
         service for service in tx.services() if refers(service.spec, keys) or _needs_for_rollback(tx, service, keys)
     ]
     if users:
-        raise InvalidArgument(_in_use(item, users))
+        raise InvalidArgument(_in_use(tx, item, users))
     for service, route in uses_of(tx, [item.spec.name]) if kind is Secret else ():
-        raise InvalidArgument(f"{_in_use(item, [service])}, as the certificate of {route.host}")
+        host = route.host if shown_beside(tx, item.spec.name, service.spec.name) == service.spec.name else "a route"
+        raise InvalidArgument(f"{_in_use(tx, item, [service])}, as the certificate of {host}")
     for target in tx.all(BackupTarget) if kind is Secret else ():
         if target.spec.secret.lower() == item.spec.name.lower():
             raise InvalidArgument(f"secret '{item.spec.name}' is in use by the backup target {target.spec.name}")
@@ -131,9 +140,9 @@ def _needs_for_rollback(view: View, service: Service, keys: Collection[SecretOrC
     return former is not None and refers(former, keys) and is_under_way(view, service)
 
 
-def _in_use(item: SecretOrConfig, users: Sequence[Service]) -> str:
+def _in_use(view: View, item: SecretOrConfig, users: Sequence[Service]) -> str:
     services = pluralize(len(users), "service")
-    names = ", ".join(service.spec.name for service in users)
+    names = ", ".join(shown_beside(view, item.spec.name, service.spec.name) for service in users)
     return f"{noun_of(key_of(item)[0])} '{item.spec.name}' is in use by the following {services}: {names}"
 
 

@@ -39,6 +39,8 @@ from manager.routing.route_checks import SpecChange, check_routes, with_route_po
 from manager.routing.router_commands import refuse_router, refuse_router_name
 from manager.state.store import Transaction, View
 from manager.storage.paths.commands import check_limit
+from manager.teams import policy
+from manager.teams.quota import within_quota
 from manager.workloads.autoscaler.checks import check_autoscale
 from manager.workloads.job_checks import check_cron, created_job, updated_job
 from manager.workloads.sidecar_checks import check_group, check_sidecar
@@ -60,13 +62,15 @@ def create_service(
                 f"this request id was already used to create service {existing.spec.name}: use a new id"
             )
         return
-    add_service(tx, service_id, spec, now, by, with_stack)
-    note_change(tx, None, tx.service(service_id), by)
+    with within_quota(tx, spec.name):
+        add_service(tx, service_id, spec, now, by, with_stack)
+        note_change(tx, None, tx.service(service_id), by)
 
 
 def add_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, by: str, with_stack: bool) -> None:
     """Do the work of `create_service`. Releases call this function, because they do not supersede themselves."""
     refuse_router_name(spec.name)
+    policy.check_change(tx, spec)
     spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec)), None)
     _check_ports(tx, service_id, spec)
     check_fixed_addresses(tx, spec)
@@ -91,13 +95,15 @@ def update_service(
     if `spec` changes the name or the mode, or contains a port in use, an unknown secret or an unknown config.
     """
     service = _at_version(tx, service_id, version)
-    store_spec(tx, service, spec, now, by, with_stack)
-    note_change(tx, service, tx.service(service_id), by)
+    with within_quota(tx, service.spec.name):
+        store_spec(tx, service, spec, now, by, with_stack)
+        note_change(tx, service, tx.service(service_id), by)
 
 
 def store_spec(tx: Transaction, service: Service, spec: ServiceSpec, now: int, by: str, with_stack: bool) -> None:
     """Do the work of `update_service`."""
     _check_identity(service, spec)
+    policy.check_change(tx, spec)
     spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec), service.spec), service.spec)
     _check_ports(tx, service.id, spec)
     check_fixed_addresses(tx, spec)
@@ -129,13 +135,15 @@ def rollback_service(
     service = _at_version(tx, service_id, version)
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service_id} does not have a previous spec")
-    restore_spec(tx, service, service.previous_spec, now, by, with_stack)
-    note_change(tx, service, tx.service(service_id), by)
+    with within_quota(tx, service.spec.name):
+        restore_spec(tx, service, service.previous_spec, now, by, with_stack)
+        note_change(tx, service, tx.service(service_id), by)
 
 
 def restore_spec(tx: Transaction, service: Service, previous: ServiceSpec, now: int, by: str, with_stack: bool) -> None:
     """Return to a spec that has run before, with the settings for rollbacks and without a canary."""
     _check_identity(service, previous)
+    policy.check_change(tx, previous)
     previous = _with_labels_for_tasks(previous)
     with_network_ids(tx, previous)  # raises NotFound if a network has been removed
     _check_ports(tx, service.id, previous)

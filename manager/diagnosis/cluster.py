@@ -17,6 +17,7 @@ from manager.state.store import View
 from manager.storage.paths.advice import of_paths
 from manager.storage.targets import of_targets
 from manager.storage.volumes.findings import of_volumes
+from manager.teams.quota import of_teams
 from manager.workloads.autoscaler.findings import of_autoscaler
 
 _ORDER = {kind: number for number, kind in enumerate(SubjectKind)}
@@ -30,6 +31,7 @@ def of_objects(view: View, now: int) -> list[Finding]:
         *of_gateway(view, now),
         *of_paths(view),
         *of_images(view),
+        *of_teams(view),
     )
     return [*_of_versions(view), *of_notifiers(view), *of_nodes(view), *of_data, *of_releases(view, now)]
 

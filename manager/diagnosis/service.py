@@ -22,6 +22,7 @@ from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replic
 from manager.routing.canary import awaited
 from manager.state.store import View
 from manager.storage.volumes import findings
+from manager.teams import policy
 from manager.workloads.cron_findings import of_cron_job
 
 _ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK)
@@ -51,6 +52,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *(Finding(Code.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
         *findings.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
         *findings.transfers(view, service),
+        *policy.findings_of(view, service),
     ]
     if not is_sidecar(service):
         found += _replicas(view, service, live, found)

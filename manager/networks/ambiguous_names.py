@@ -6,7 +6,9 @@ from typing import NamedTuple
 
 from core.model import NetworkReference, Service, ServiceSpec
 from core.settings.labels import STACK
+from core.settings.teams import is_own
 from core.words import pluralize, shortened
+from manager.queries.teams import shared_networks, team_of
 from manager.state.store import View
 
 _MAX_WARNINGS = 5
@@ -45,10 +47,13 @@ def of_specs(view: View, specs: Sequence[ServiceSpec]) -> list[str]:
 
     warnings = []
     for spec in specs:
+        team = team_of(view, spec.name)
         by_name: dict[str, dict[str, Collection[_Owner]]] = {}
         for network in sorted(_network_name(view, reference) for reference in spec.task.networks):
             for name, owners in names_in(network).items():
-                by_name.setdefault(name, {})[network] = owners
+                # A team does not learn the names of others.
+                if known := {owner for owner in owners if team is None or is_own(team.spec, owner.name)}:
+                    by_name.setdefault(name, {})[network] = known
         found = [text for name in sorted(by_name) for text in _warnings(_owner(spec), name, by_name[name])]
         warnings += found[:_MAX_WARNINGS]
         if more := len(found[_MAX_WARNINGS:]):
@@ -90,7 +95,11 @@ def _members(view: View, specs: Sequence[ServiceSpec], network: str) -> Iterator
     for spec in {spec.name: spec for spec in (*(service.spec for service in services), *specs)}.values():
         hostname = spec.task.container.hostname
         for reference in spec.task.networks:
-            if _network_name(view, reference) == network:
+            if _network_name(view, reference) != network:
+                continue
+            if stored is not None and shared_networks(view, spec.name, [stored.id]):
+                yield _owner(spec), (spec.name,)  # its other names are private
+            else:
                 yield _owner(spec), (spec.name, *reference.aliases, "" if "{{" in hostname else hostname)
     for container in view.attached_containers():
         for reference in container.networks:

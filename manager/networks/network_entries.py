@@ -4,6 +4,8 @@ A peer is a container in one network. An entry has the names and virtual IPs of 
 """
 
 from bisect import bisect_left, insort
+from collections.abc import Collection
+from dataclasses import replace
 
 from core.model import (
     AttachedContainer,
@@ -27,6 +29,7 @@ from core.settings.labels import STACK
 from core.settings.one_offs import OF_STACK
 from core.settings.routes import is_router
 from core.settings.task_template import hostname_of
+from core.settings.teams import stack_of
 from manager.queries.encryption import can_encrypt
 
 SHORT_ID = 12
@@ -50,15 +53,18 @@ def settings_of(network: Network, cluster: Cluster | None) -> NetworkSettings:
     )
 
 
-def entries_of(service: Service, ingress: set[str]) -> dict[str, NetworkService]:
-    """Return the service's entry in each network. A service that waits for its virtual IP has no entry."""
+def entries_of(service: Service, ingress: set[str], shared: Collection[str] = ()) -> dict[str, NetworkService]:
+    """Return the service's entry in each network. A service that waits for its virtual IP has no entry.
+
+    In the networks that its team shares with others, its aliases are private.
+    """
     virtual_ips: dict[str, tuple[str, ...]] = {}
     for item in service.endpoint.virtual_ips:
         virtual_ips[item.network_id] = (*virtual_ips.get(item.network_id, ()), _without_prefix(item.address))
     aliases = {reference.network_id: reference.aliases for reference in service.spec.task.networks}
     labels = service.spec.labels
     is_dnsrr = (service.spec.endpoint or EndpointSpec()).mode is EndpointMode.DNSRR
-    return {
+    entries = {
         network_id: NetworkService(
             service.id,
             () if network_id in ingress else (service.spec.name, *aliases.get(network_id, ())),
@@ -67,10 +73,19 @@ def entries_of(service: Service, ingress: set[str]) -> dict[str, NetworkService]
         )
         for network_id in (virtual_ips.keys() | aliases.keys() if is_dnsrr else virtual_ips)
     }
+    for key in entries.keys() & shared:
+        name, *private = entries[key].names
+        entries[key] = replace(entries[key], names=(name,), private_names=tuple(private), stack=stack_of(name))
+    return entries
 
 
-def peers_of(task: Task, node: Node, ingress: set[str], may_serve: bool) -> dict[str, NetworkPeer]:
-    """Return the task's peer in each network; none if the task is not assigned yet or has ended."""
+def peers_of(
+    task: Task, node: Node, ingress: set[str], may_serve: bool, shared: Collection[str] = ()
+) -> dict[str, NetworkPeer]:
+    """Return the task's peer in each network; none if the task is not assigned yet or has ended.
+
+    In the networks that its team shares with others, its hostname does not resolve.
+    """
     if not (task.addresses and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING):
         return {}
     addresses: dict[str, tuple[str, ...]] = {}
@@ -95,7 +110,7 @@ def peers_of(task: Task, node: Node, ingress: set[str], may_serve: bool) -> dict
             node.id,
             node_addr,
             task.service_id,
-            () if network_id in ingress else names,
+            () if network_id in ingress else names[:1] if network_id in shared else names,
             # The ingress state, not this value, determines which tasks get connections to published ports.
             serving and network_id not in ingress,
             is_router(task),

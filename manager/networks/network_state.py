@@ -20,6 +20,7 @@ from core.model import (
     StoreObject,
     Task,
     TaskState,
+    Team,
 )
 from core.model.network import is_encrypted
 from core.settings.routes import is_router
@@ -35,6 +36,7 @@ from manager.networks.network_entries import (
 from manager.networks.network_log import NetworkLog
 from manager.queries.encryption import can_encrypt
 from manager.queries.sidecars import may_serve, with_main_tasks
+from manager.queries.teams import shared_networks
 from manager.state.store import Event, EventKind, View
 
 FEATURE = "overlay"
@@ -100,6 +102,9 @@ class NetworkTable:
         effect = Effect()
         changed: set[str] = set()
         events = with_main_tasks(view, tuple(events))
+        if any(isinstance(event.object, Team) for event in events):  # it decides which names are private
+            members: list[StoreObject] = [*view.services(), *(task for task in view.tasks() if task.addresses)]
+            events = [*events, *(Event(EventKind.UPDATE, item, item) for item in members)]
         ingress = set(self._ingress)
         for event in events:
             if isinstance(event.object, Network):
@@ -119,7 +124,9 @@ class NetworkTable:
                 for container in view.attached_containers_of_node(item.id):
                     changed |= self._update_container(container, view, version, effect)
             elif isinstance(item, Service):
-                changed |= self._update_service(item, {} if deleted else entries_of(item, self._ingress), version)
+                shared = shared_networks(view, item.spec.name, (one.network_id for one in item.spec.task.networks))
+                entries = {} if deleted else entries_of(item, self._ingress, shared)
+                changed |= self._update_service(item, entries, version)
             elif isinstance(item, Task):
                 changed |= self._update_task(item, None if deleted else view, version, effect)
             elif isinstance(item, AttachedContainer):
@@ -249,7 +256,8 @@ class NetworkTable:
             return set()
         node = view.node(task.node_id) if view is not None else None
         is_allowed = view is None or may_serve(view, task)
-        peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed), node) if node is not None else {}
+        shared = shared_networks(view, task.service_name, (one.network_id for one in task.addresses)) if view else ()
+        peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed, shared), node) if node else {}
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         is_withheld = peers and not is_allowed and task.desired_state < TaskState.SHUTDOWN
         (self._withheld.add if is_withheld else self._withheld.discard)(task.id)

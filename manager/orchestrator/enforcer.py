@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from core.model import Node, Resources, Task, TaskState
+from core.model import Node, Resources, Task, TaskState, Team
 from manager.queries.encryption import can_encrypt, uses_encrypted_network
 from manager.queries.nodes import is_usable
 from manager.queries.sidecars import main_task_of
@@ -17,6 +17,7 @@ from manager.queries.tasks import (
     satisfies,
     service_for,
 )
+from manager.queries.teams import is_open_to
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
 
@@ -43,6 +44,8 @@ class ConstraintEnforcer:
         for event in events:
             if isinstance(event.object, Node) and event.kind is EventKind.UPDATE:
                 self._nodes.add(event.object.id)
+            elif isinstance(event.object, Team):
+                self.start(tx, now)
         checks = 0
         while self._nodes:
             if checks >= MAX_CHECKS:
@@ -60,7 +63,7 @@ class ConstraintEnforcer:
         for task in in_order(tasks):
             if task.status.state < TaskState.ASSIGNED:
                 continue
-            if not _is_allowed(tx, node, task):
+            if not _is_allowed(tx, node, task) or not is_open_to(tx, task.service_name, node):
                 _reject(tx, task, UNMET_CONSTRAINTS, now)
             elif not can_encrypt(node) and uses_encrypted_network(tx, task):
                 _reject(tx, task, LOST_ENCRYPTION, now)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from core.ids import IdSource
-from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState
+from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState, Team
 from manager.orchestrator.restart import may_replace, restart
 from manager.queries.nodes import must_leave, node_changed
 from manager.queries.paths import admits_all, changed_paths, is_checked, users_of, uses_of
@@ -79,6 +79,8 @@ class GlobalOrchestrator:
         elif isinstance(item, Node):
             if node_changed(event) or (self._services and changed_paths(tx, event)):
                 self._pairs.extend((service_id, item.id) for service_id in self._services)
+        elif isinstance(item, Team):
+            self._pairs.extend((service_id, node.id) for service_id in self._services for node in tx.nodes())
         elif isinstance(item, HostPath):
             for use in users_of(tx, item.spec.name):
                 self._add_service(tx, use.service)

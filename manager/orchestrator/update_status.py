@@ -21,6 +21,7 @@ from manager.queries.bindings import exclusive_volumes
 from manager.queries.route_owners import route_conflict
 from manager.queries.sidecars import changes_group, is_sidecar, members_of, sidecars_of
 from manager.queries.tasks import is_dirty, is_wanted
+from manager.queries.team_rules import broken_rules
 from manager.state.store import Transaction, View
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
@@ -205,6 +206,8 @@ def _rollback_obstacle(view: View, members: Sequence[Service], failure: str) -> 
                 return f"the sidecar {member.spec.name} has no previous spec"
         elif changes_group(member.previous_spec, member.spec):
             return f"that would move {member.spec.name} into or out of a group of sidecars"
+        elif broken := broken_rules(view, member.previous_spec):
+            return broken[0]
         elif missing := _missing_dependencies(view, member.previous_spec):
             return f"the previous spec uses objects that no longer exist: {missing}"
         elif conflict := route_conflict(view, member.previous_spec, member.spec):

@@ -146,3 +146,19 @@ def _comparable(spec: ServiceSpec) -> ServiceSpec:
     )
     task = replace(task, container=container, force_update=0, networks=tuple(sorted(task.networks, key=repr)))
     return replace(spec, task=task, replicas=None)
+
+
+def has_mark(release: Release, service: Service | None, is_revert: bool = False) -> bool:
+    """Return whether the service has its spec from this release, or from its revert."""
+    mark = service.release if service else None
+    return mark is not None and (mark.id, mark.is_revert) == (release.id, is_revert)
+
+
+def target_of(release: Release, member: ReleasedService, service: Service | None) -> ServiceSpec | None:
+    """Return the spec that the release or its revert gives the service. Keep a count that was set since."""
+    wanted, earlier = (specs.get(member.name) for specs in unpacked(release.specs))
+    spec = earlier if release.state == State.REVERTING else wanted
+    expected = count_of(wanted) if wanted is not None and has_mark(release, service) else member.replicas
+    if spec is None or service is None or expected in (None, count_of(service.spec)):
+        return spec
+    return replace(spec, replicas=service.spec.replicas)

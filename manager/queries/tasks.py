@@ -27,6 +27,7 @@ from manager.queries.ingress_network import lacks_route_address
 from manager.queries.nodes import is_usable, name_of_node
 from manager.queries.paths import admits_all, uses_of
 from manager.queries.sidecars import members_of, shares_of, sidecars_of, tasks_beside
+from manager.queries.teams import is_open_to
 from manager.state.store import Event, EventKind, Transaction, View, slot_of
 
 _LATER = 2**63
@@ -123,8 +124,9 @@ def may_have(view: View, node: Node | None, service: Service) -> bool:
 
 
 def suits_group(view: View, node: Node, service: Service) -> bool:
-    """Return whether the node satisfies the constraints of the service and of its sidecars."""
-    return all(satisfies(node, member.spec.task) for member in members_of(view, service))
+    """Return whether the node satisfies the constraints of the service, of its sidecars and of its team."""
+    members = members_of(view, service)
+    return all(satisfies(node, member.spec.task) for member in members) and is_open_to(view, service.spec.name, node)
 
 
 def satisfies(node: Node, spec: TaskSpec) -> bool:

@@ -1,7 +1,12 @@
-"""Finds the team that owns an object, and the gateway's settings."""
+"""Finds the team that owns an object, what applies to its tasks, and the gateway's settings."""
 
-from core.model import Gateway, Team
-from core.settings.teams import owns, stack_of
+from collections.abc import Iterable
+from dataclasses import replace
+
+from core.model import Gateway, Node, ResourceRequirements, Task, Team, TeamSpec
+from core.settings.labels import UNNAMED_VOLUMES
+from core.settings.teams import is_own, limits_of, owns, stack_of
+from manager.queries.constraints import matches, parse_constraints
 from manager.state.store import View
 
 
@@ -13,3 +18,42 @@ def team_of(view: View, name: str) -> Team | None:
 def gateway_of(view: View) -> Gateway | None:
     """Return the gateway if it is enabled."""
     return next(iter(view.all(Gateway)), None)
+
+
+def suits_team(team: TeamSpec, node: Node) -> bool:
+    return matches(parse_constraints(team.constraints), node)
+
+
+def is_open_to(view: View, name: str, node: Node) -> bool:
+    """Return whether the node satisfies the constraints of the team, if any, that owns the object with this name."""
+    return (team := team_of(view, name)) is None or suits_team(team.spec, node)
+
+
+def confined(view: View, task: Task) -> Task:
+    """Return the task as its node gets it: a team's task has the team's default limits, and drops NET_RAW.
+
+    Only the message has these values. So stored specs compare as before, and nodes of any version apply them.
+    """
+    if (team := team_of(view, task.service_name)) is None:
+        return task
+    spec, own = task.spec, task.spec.container
+    resources = replace(spec.resources or ResourceRequirements(), limits=limits_of(team.spec, spec))
+    # A container inherits its image's labels, and this one would make the node delete other volumes.
+    container = replace(own, cap_drop=(*own.cap_drop, "CAP_NET_RAW"), labels={**own.labels, UNNAMED_VOLUMES: ""})
+    spec = replace(spec, container=container, resources=resources)
+    return replace(task, spec=spec, log_limit=team.spec.limits.log_bytes or task.log_limit)
+
+
+def shared_networks(view: View, name: str, network_ids: Iterable[str]) -> set[str]:
+    """Return those of the networks that the service with this name shares with others than its team."""
+    if (team := team_of(view, name)) is None:
+        return set()
+    allowed = {item for other in view.all(Team) for item in other.spec.allow}
+    names = {network.id: network.spec.name for network in map(view.network, network_ids) if network is not None}
+    return {key for key, text in names.items() if not is_own(team.spec, text) or f"network:{text}" in allowed}
+
+
+def shown_beside(view: View, owner: str, name: str) -> str:
+    """Return a service's name for an error about the object `owner`. A team does not learn the names of others."""
+    team = team_of(view, owner)
+    return name if team is None or is_own(team.spec, name) else "(outside the team)"

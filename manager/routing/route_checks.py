@@ -11,6 +11,7 @@ from core.model.routes import Route
 from core.settings.routes import MAX_CLUSTER_ROUTES, described, level_for, route_fields, routes_of, with_routes
 from core.settings.service import settings_of
 from manager.queries.route_owners import new_routes, route_conflict
+from manager.queries.teams import team_of
 from manager.routing.certificates.secret_checks import check_own_certificates, uses_of
 from manager.routing.ports import check_new_ports
 from manager.routing.router_commands import check_router_can_run
@@ -54,7 +55,7 @@ def check_routes(view: View, changes: Sequence[SpecChange], now: int, with_stack
         _check_cluster(view, added, now)
     if not with_stack:  # within a deployment, a port may pass between the router and a service in any order
         if added:
-            check_router_can_run(view)
+            check_router_can_run(view, hides_names=team_of(view, changes[0].spec.name) is not None)
         for spec, former in changes:
             check_new_ports(view, spec, former)
 

@@ -39,10 +39,11 @@ def update_router(tx: Transaction, version: int, spec: RouterSpec, restart: bool
         router_keeper.update_service(tx, service, by, restart=restart)
 
 
-def check_router_can_run(view: View) -> None:
+def check_router_can_run(view: View, hides_names: bool = False) -> None:
     """Raise InvalidArgument if a user's service has the name or a port that the router needs."""
     if conflict := router_keeper.name_conflict(view) or port_conflict(view, router_of(view).spec):
-        raise InvalidArgument(conflict)
+        hidden = "a service has the name or a port that the router needs: ask an admin to free it"
+        raise InvalidArgument(hidden if hides_names else conflict)
 
 
 def refuse_router_name(name: str) -> None:

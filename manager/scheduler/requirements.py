@@ -38,6 +38,7 @@ from core.settings.sidecars import SINCE as SIDECARS_SINCE
 from manager.queries.constraints import Constraint, parse_constraints
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.ingress_network import needs_route_address
+from manager.queries.teams import team_of
 from manager.state.store import View
 
 VOLUME_PLUGIN, LOG_PLUGIN = "Volume", "Log"
@@ -128,8 +129,10 @@ def features_of(spec: NetworkSpec) -> tuple[str, ...]:
     return tuple(feature for feature, is_needed in wanted.items() if is_needed)
 
 
-def _with_images(wanted: Requirements, task: Task, view: View) -> Requirements:
-    """Add the requirements of the cluster's images that the task uses."""
+def _with_cluster(wanted: Requirements, task: Task, view: View) -> Requirements:
+    """Add the constraints of the task's team, and the requirements of the cluster's images that the task uses."""
+    if (team := team_of(view, task.service_name)) is not None:
+        wanted = wanted._replace(constraints=(*wanted.constraints, *parse_constraints(team.spec.constraints)))
     if not images_of(task.spec):
         return wanted
     name = task.spec.container.image
@@ -146,7 +149,7 @@ def current_requirements(task: Task, view: View) -> Requirements:
     """Return the requirements with the cluster's networks and images. A task without an id is an example."""
     if not task.id and view.cluster is not None:
         task = replace(task, log_driver=view.cluster.spec.log_driver)
-    return _with_images(requirements_of(task, special_features(view)), task, view)
+    return _with_cluster(requirements_of(task, special_features(view)), task, view)
 
 
 def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> Requirements:
@@ -268,6 +271,6 @@ class RequirementsCache:
                     cached.clear()
             found = requirements_of(task, self._features)
             if self._view is not None:
-                found = _with_images(found, task, self._view)
+                found = _with_cluster(found, task, self._view)
             known = self._known[key] = self._distinct.setdefault(found, found)
         return known

@@ -6,7 +6,7 @@ from functools import partial
 from itertools import islice
 
 from core.clock import SECOND
-from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Volume, VolumeClaim
+from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import NEVER_PLACED
@@ -61,6 +61,8 @@ class Scheduler:
             self._storage.begin_step()
         if any(event.kind is not EventKind.UPDATE and is_encrypted_ingress(event.object) for event in events):
             return self.start(tx, now)  # the requirements of all tasks with published ports or routes change
+        if any(isinstance(event.object, Team) for event in events):
+            return self.start(tx, now)  # so may the constraints of a team's tasks
         for event in events:
             self._observe(event, tx, now)
         if self._read_tasks(tx):

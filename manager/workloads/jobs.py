@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
 from core.ids import IdSource
-from core.model import Availability, HostPath, Node, NodeState, Service, ServiceMode, Task, TaskState
+from core.model import Availability, HostPath, Node, NodeState, Service, ServiceMode, Task, TaskSpec, TaskState
 from manager.orchestrator.restart import is_filled, may_still_run, replace_task, restart
 from manager.queries.bindings import must_be_replaced
 from manager.queries.nodes import must_leave, node_changed
@@ -26,7 +26,8 @@ from manager.queries.tasks import (
     spec_changed,
     want,
 )
-from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
+from manager.queries.teams import is_open_to
+from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Timers, Worklist
 from manager.workloads.cron_runs import is_kept, with_result_of_tasks
 
@@ -162,7 +163,7 @@ class JobOrchestrator:
             node = tx.node(node_id)
             if may_have(tx, node, service):
                 tx.create(new_task(service, 0, node_id, self._ids, now, TaskState.READY))
-            elif node is not None and _is_expected(node) and satisfies(node, service.spec.task):
+            elif node is not None and _is_expected(node) and _suits(tx, node, service, service.spec.task):
                 run.busy.add(node_id)
         if _is_busy(tx, service.id, node_id):
             run.busy.add(node_id)
@@ -183,7 +184,7 @@ class JobOrchestrator:
                 self._timers.set((service.id, slot_of(task)), time)
         elif is_global:
             spec = service.spec.task if service.cron is None else task.spec  # a deployment must not stop a cron run
-            if must_leave(node) or node is None or not satisfies(node, spec):
+            if must_leave(node) or node is None or not _suits(tx, node, service, spec):
                 want(tx, task, TaskState.SHUTDOWN)
         elif must_be_replaced(tx, task):
             replace_task(tx, service, task, self._ids, now)
@@ -221,6 +222,10 @@ def _run_changed(event: Event) -> bool:
     if not (isinstance(new, Service) and isinstance(old, Service) and new.cron and old.cron):
         return False
     return new.cron.run != old.cron.run
+
+
+def _suits(view: View, node: Node, service: Service, spec: TaskSpec) -> bool:
+    return satisfies(node, spec) and is_open_to(view, service.spec.name, node)
 
 
 def _is_expected(node: Node) -> bool:

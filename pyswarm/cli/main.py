@@ -60,6 +60,7 @@ _SECTIONS: dict[str, Lazy] = {
         "leave": ("pyswarm.cli.cluster.swarm", "leave", "Leave the cluster"),
         "update": ("pyswarm.cli.cluster.swarm", "update", "Change the cluster's settings"),
         "notify": ("pyswarm.cli.monitoring.notify", "notify", "Manage who gets messages about problems"),
+        "team": ("pyswarm.cli.team", "team", "Manage teams, with their policy and quota"),
         "router": ("pyswarm.cli.router", "router", "Configure the router, and Let's Encrypt"),
         "migrate": ("pyswarm.cli.migrate", "migrate", "Migrate from a Docker Swarm on the same machines"),
     },

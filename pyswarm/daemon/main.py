@@ -53,6 +53,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.metrics.precautions",
     "pyswarm.daemon.metrics.releases",
     "pyswarm.daemon.metrics.routes",
+    "pyswarm.daemon.metrics.teams",
     "pyswarm.daemon.metrics.volumes",
     "pyswarm.daemon.metrics.workloads",
 )

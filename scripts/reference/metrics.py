@@ -17,6 +17,7 @@ from pyswarm.daemon.metrics.precautions import precaution_metrics
 from pyswarm.daemon.metrics.releases import release_metric
 from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector, certificate_metrics
 from pyswarm.daemon.metrics.server import NodeCollector
+from pyswarm.daemon.metrics.teams import team_metrics
 from pyswarm.daemon.metrics.workloads import WorkloadCollector
 from scripts.reference.markdown import code, escaped, table
 from worker.usage.sample import Machine, Sample
@@ -55,6 +56,9 @@ def blocks() -> Iterator[str]:
     yield "## Releases"
     yield "Every manager serves this metric."
     yield _table([release_metric(Store())])
+    yield "## Teams"
+    yield "Every manager serves these metrics."
+    yield _table(team_metrics(Store()))
     yield "## Backups of the cluster, checks and messages"
     yield "Every manager serves these metrics."
     yield _table(precaution_metrics(Store()))

@@ -19,10 +19,12 @@ from manager.orchestrator.update_status import config_of, failure_of
 from manager.queries.releases import (
     changed_services,
     count_of,
+    has_mark,
     has_same_settings,
     is_first,
     is_same_spec,
     services_of,
+    target_of,
     unpacked,
 )
 from manager.queries.sidecars import is_sidecar
@@ -51,22 +53,6 @@ def is_past_timeout(release: Release, now: int) -> bool:
     """Return whether the release's own timeout, if it has one, no longer suspends the usual time limits."""
     timeout = 0 if release.state == State.REVERTING else release.options.timeout
     return timeout != NO_LIMIT and now >= release.meta.created_at + timeout
-
-
-def has_mark(release: Release, service: Service | None, is_revert: bool = False) -> bool:
-    """Return whether the service has its spec from this release, or from its revert."""
-    mark = service.release if service else None
-    return mark is not None and (mark.id, mark.is_revert) == (release.id, is_revert)
-
-
-def target_of(release: Release, member: ReleasedService, service: Service | None) -> ServiceSpec | None:
-    """Return the spec that the release or its revert gives the service. Keep a count that was set since."""
-    wanted, earlier = (specs.get(member.name) for specs in unpacked(release.specs))
-    spec = earlier if release.state == State.REVERTING else wanted
-    expected = count_of(wanted) if wanted is not None and has_mark(release, service) else member.replicas
-    if spec is None or service is None or expected in (None, count_of(service.spec)):
-        return spec
-    return replace(spec, replicas=service.spec.replicas)
 
 
 def needs_revert(release: Release, member: ReleasedService, service: Service | None) -> bool:

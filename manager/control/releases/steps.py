@@ -15,13 +15,21 @@ from core.settings.releases import Action, Cause, Progress, Revert, Spared, Stat
 from manager.control.kinds import writes_of
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
-from manager.control.releases.progress import Judge, Verdict, is_past_timeout, needs_revert, stalled, target_of
+from manager.control.releases.progress import Judge, Verdict, is_past_timeout, needs_revert, stalled
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, state_of
 from manager.queries.bindings import exclusive_volumes
-from manager.queries.releases import active_release, changed_services, is_first, is_same_spec, services_of, unpacked
+from manager.queries.releases import (
+    active_release,
+    changed_services,
+    is_first,
+    is_same_spec,
+    services_of,
+    target_of,
+    unpacked,
+)
 from manager.queries.tasks import is_live, replaces_tasks
 from manager.state.store import KINDS, PENDING, Transaction, View
 

@@ -47,6 +47,8 @@ from manager.queries.releases import (
 from manager.routing.certificates.secret_checks import check_new_version, check_own_certificates, uses_of
 from manager.routing.route_checks import SpecChange, check_routes
 from manager.state.store import Transaction
+from manager.teams import policy
+from manager.teams.quota import within_quota
 
 MAX_SIZE = 900 << 10
 """The maximum size of a stored release in bytes. An entry of the Raft log can have 1 MiB."""
@@ -116,6 +118,20 @@ def submit_release(
         if known.stack != request.stack:
             raise InvalidArgument(f"this request id was already used for release {known.name}: use a new id")
         return ReleaseResult(Outcome.JOINED, known, known.objects)
+    others = [*(spec.name for spec in request.networks), *(spec.name for spec in _files(request))]
+    policy.check_stack(tx, request.stack, [item.spec for item in request.services], others)
+    with within_quota(tx, request.stack):  # an active release counts with its goal, so its steps need no check
+        return _store_release(tx, release_id, request, ids, now, stored)
+
+
+def _store_release(
+    tx: Transaction,
+    release_id: str,
+    request: ReleaseRequest,
+    ids: IdSource,
+    now: int,
+    stored: Sequence[ReleasedObject | None],
+) -> ReleaseResult:
     active, stack = active_release(tx, request.stack), request.stack
     if active is None and not services_of(tx, stack):
         for former in releases_of(tx, stack):  # of a stack that was removed just now

@@ -9,6 +9,7 @@ from manager.queries.bindings import Binding, bindings_of, claimants, must_be_re
 from manager.queries.mounts import has_named_volumes
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_dead, is_live
+from manager.queries.teams import team_of
 from manager.scheduler.bound import Destination
 from manager.state.store import Transaction, View
 from manager.storage.volumes import advice, homes
@@ -126,9 +127,10 @@ def _bindings(view: View, task: Task) -> list[Binding]:
 
 
 def _of_same_group(view: View, bindings: list[Binding]) -> list[Volume]:
-    """Return the volumes with a home that share a group with one of these."""
+    """Return the volumes with a home that share a group with one of these. Each team has its own groups."""
     groups = {binding.mounted.labels.get(GROUP) for binding in bindings} - {None, ""}
     found = (volume for volume in (view.all(Volume) if groups else ()) if volume.labels.get(GROUP) in groups)
+    found = (one for one in found if team_of(view, one.spec.name) == team_of(view, bindings[0].mounted.name))
     return sorted((volume for volume in found if _is_settled(view, volume)), key=lambda volume: volume.spec.name)
 
 

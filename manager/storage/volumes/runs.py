@@ -22,6 +22,7 @@ from core.units import parse_duration
 from manager.queries.bindings import claimants
 from manager.queries.nodes import hostname_of, is_usable, must_leave, name_of_node
 from manager.queries.tasks import is_live
+from manager.queries.teams import is_open_to
 from manager.state.store import View, lookup
 from manager.storage.volumes import advice
 from manager.storage.volumes.homes import OTHER_COPY, is_missing
@@ -165,8 +166,8 @@ def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
     if volume.left is not None and volume.left.reason != OTHER_COPY and advice.standby_copies(view, name):
         raise FailedPrecondition("the volume has started without its data, so the copy of that data is not replaced")
     node = lookup(view, Node, plan.node) if plan.node else last if is_usable(last) and last is not home else None
-    if node is None:
-        return choose_node(view, [volume], RSYNC, None, exclude=volume.node_id)
+    if node is None or not is_open_to(view, name, node):
+        return choose_node(view, [volume], RSYNC, node if plan.node else None, exclude=volume.node_id)
     if node is home:
         raise FailedPrecondition(f"the standby node {plan.node} is the volume's home: choose another node")
     if lacks := "it is down or drained" if must_leave(node) else missing_feature(node, RSYNC):

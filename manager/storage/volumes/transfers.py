@@ -23,6 +23,7 @@ from manager.queries.bindings import claimants, leaves_with_drain, moving_togeth
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import has_feature, hostname_of, is_usable, must_leave, name_of_node
 from manager.queries.tasks import example_task, is_dead, is_live
+from manager.queries.teams import is_open_to
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import Transaction, View
 from manager.storage.volumes import advice
@@ -184,6 +185,8 @@ def why_unsuitable(view: View, volumes: Sequence[Volume], node: Node, feature: s
     if lacks := missing_feature(node, feature):
         return lacks
     for volume in volumes:
+        if not is_open_to(view, volume.spec.name, node):
+            return "it is outside the team's constraints"
         if reason := next(other_users(view, volume, node), ""):
             return reason
         for service in users_of(view, volume.spec.name) if node.id != volume.node_id else ():

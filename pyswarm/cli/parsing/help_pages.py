@@ -36,6 +36,8 @@ EXAMPLES = {
     ],
     "status": ["pyswarm status", "pyswarm status --strict --format json"],
     "notify add": ["pyswarm notify add team - < url-file", "pyswarm notify add --heartbeat watch - < url-file"],
+    "team create": ["pyswarm team create shop --domains shop.example.com --max-memory 16G"],
+    "team update": ["pyswarm team update shop --allow backup:offsite --ports-rm 8000-8099"],
     "node upgrade": ["pyswarm node upgrade", "pyswarm node upgrade --reboot", "pyswarm node upgrade admin@192.0.2.4"],
     "gateway enable": ["pyswarm gateway enable ops.example.com"],
     "user add": [
@@ -183,6 +185,7 @@ FILTERS = {
     "node ls": "id, label, membership, name, node.label, role",
     "node ps": _TASKS,
     "notify ls": _DEPENDENCIES,
+    "team ls": _DEPENDENCIES,
     "route ls": "host, service, stack",
     "secret ls": _DEPENDENCIES,
     "service ls": _SERVICES,

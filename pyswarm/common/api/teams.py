@@ -24,6 +24,17 @@ class Team(Meta):
     Spec: TeamSpec
 
 
+class TeamUsage(TypedDict):
+    Usage: Quota
+    VolumeBytes: int
+    Objects: dict[str, list[str]]
+    Violations: list[str]
+
+
+class TeamDetails(Team, TeamUsage):
+    pass
+
+
 class UserSpec(TypedDict):
     Name: str
     Labels: Labels

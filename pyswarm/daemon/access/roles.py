@@ -20,6 +20,7 @@ _VIEWER = (
     *(f"GET /pyswarm/{word}" for word in ("stats", "stats/autoscale", "stats/routes", "gateway", "services/logs")),
     *(f"GET /pyswarm/services/{{ref}}/{word}" for word in ("explain", "findings", "history", "volumes")),
     "HEAD /_ping",
+    "GET /pyswarm/teams/{ref}/usage",
     "GET /services/{ref}/logs",
     "GET /tasks/{ref}/logs",
     "GET /pyswarm/tasks/{ref}/explain",

@@ -195,6 +195,7 @@ class NodeCollector(Collector):
         from pyswarm.daemon.metrics.precautions import precaution_metrics
         from pyswarm.daemon.metrics.releases import release_metric
         from pyswarm.daemon.metrics.routes import certificate_metrics
+        from pyswarm.daemon.metrics.teams import team_metrics
         from pyswarm.daemon.metrics.volumes import path_metric, volume_metrics
 
         yield from total_metrics(manager.store)
@@ -202,5 +203,6 @@ class NodeCollector(Collector):
         yield path_metric(manager.store)
         yield from image_metrics(manager.store)
         yield release_metric(manager.store)
+        yield from team_metrics(manager.store)
         yield from precaution_metrics(manager.store)
         yield from certificate_metrics(manager.store, time.time_ns())

@@ -20,6 +20,7 @@ _PAGES = {
     "cluster": ("Cluster", "nodes"),
     "notifier": ("Messages", "nodes"),
     "backup-target": ("Backups", "volumes"),
+    "team": ("Teams", "stacks"),
     "image": ("Images", "images"),
     "path": ("Folders", "volumes"),
 }

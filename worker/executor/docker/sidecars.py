@@ -3,14 +3,12 @@
 from collections.abc import Mapping
 from typing import Any
 
+from core.settings.labels import UNNAMED_VOLUMES
 from core.settings.sidecars import IPC, NETWORK, PID, VOLUMES_READ_ONLY
 from worker.executor.containers import NewContainer
 from worker.executor.sharing import is_inherited, normal_target, shares
 from worker.volumes.engine import VOLUME_LABEL
 
-UNNAMED_VOLUMES_LABEL = "io.pyswarm.unnamed-volumes"
-"""Lists the main container's unnamed volumes that a sidecar mounts. The engine does not remove them with the sidecar,
-nor with the main container while the sidecar exists."""
 _MODES = {NETWORK: "NetworkMode", PID: "PidMode", IPC: "IpcMode"}
 
 
@@ -25,13 +23,13 @@ def joined(config: Mapping[str, Any], new: NewContainer, main: Mapping[str, Any]
     if mounts or binds:
         host |= {"Mounts": [*host.get("Mounts", ()), *mounts], "Binds": [*host.get("Binds", ()), *binds]}
         subpaths = {key: value for key, value in main["Config"]["Labels"].items() if key.startswith(VOLUME_LABEL)}
-        labels = labels | subpaths | {UNNAMED_VOLUMES_LABEL: ",".join(unnamed)}
+        labels = labels | subpaths | {UNNAMED_VOLUMES: ",".join(unnamed)}
     return {**config, "HostConfig": host, "Labels": labels}
 
 
 def unnamed_volumes(labels: Mapping[str, str] | None) -> list[str]:
     """Return the volumes to remove after the container with these labels, unless other containers still use them."""
-    return [name for name in (labels or {}).get(UNNAMED_VOLUMES_LABEL, "").split(",") if name]
+    return [name for name in (labels or {}).get(UNNAMED_VOLUMES, "").split(",") if name]
 
 
 def _inherited(new: NewContainer, main: Mapping[str, Any]) -> tuple[list[dict[str, Any]], list[str], list[str]]:

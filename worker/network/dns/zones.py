@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import ip_address
 
-from core.model import DNSClient, DNSZone, NetworkPeer
+from core.model import DNSClient, DNSZone, NetworkPeer, NetworkService
 from worker.network import Standalone
 from worker.network.dns.container_settings import forwarded_servers
 from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
@@ -30,12 +30,15 @@ def zones(networks: Networks, node_id: str) -> tuple[DNSZone, ...]:
     for network in networks.values():
         stacks = by_stack[network.id]
         merged: _Records = {}
-        for records in stacks.values():
-            _add(merged, records)
+        private = _private_keys(network)
+        for stack, records in stacks.items():
+            hidden = private.get(stack)
+            _add(merged, {name: records[name] for name in records.keys() - hidden} if hidden else records)
         found.append(DNSZone(network.id, gateway(network), merged | _pointers(network)))
         local = [peer for peer in network.peers.values() if peer.node_id == node_id]
         for stack in {_stack(network, peer) for peer in local} - {""}:
-            if shared := {name: addresses for name, addresses in stacks[stack].items() if uses[name] > 1}:
+            hidden = private.get(stack, set())
+            if shared := {name: value for name, value in stacks[stack].items() if uses[name] > 1 or name in hidden}:
                 found.append(DNSZone(f"{network.id}/stack/{stack}", records=shared))
         for peer in local:
             if own := _own_records(network, peer, stacks[_stack(network, peer)]):
@@ -97,6 +100,19 @@ def _keys(network: KnownNetwork, names: Iterable[str]) -> list[str]:
     return [key.lower() for name in names for key in (name, f"{name}.{network.settings.name}")]
 
 
+def _names(service: NetworkService) -> tuple[str, ...]:
+    return service.names + service.private_names
+
+
+def _private_keys(network: KnownNetwork) -> dict[str, set[str]]:
+    """Return the names that resolve only for the tasks of one stack, by stack."""
+    found: dict[str, set[str]] = {}
+    for service in network.services.values():
+        for key in _keys(network, service.private_names):
+            found.setdefault(service.stack, set()).update((key, f"tasks.{key}"))
+    return found
+
+
 def _records_by_stack(network: KnownNetwork) -> dict[str, _Records]:
     """Return the network's names. The keys are the names of stacks; empty for what belongs to no stack."""
     found: dict[str, _Records] = {"": {}}
@@ -104,7 +120,7 @@ def _records_by_stack(network: KnownNetwork) -> dict[str, _Records]:
     def add(stack: str, keys: Iterable[str], addresses: Sequence[str]) -> None:
         _add(found.setdefault(stack, {}), dict.fromkeys(keys, tuple(sorted(addresses))))
 
-    reserved = {service.service_id: _keys(network, service.names) for service in network.services.values()}
+    reserved = {service.service_id: _keys(network, _names(service)) for service in network.services.values()}
     for service in network.services.values():
         keys = reserved[service.service_id]
         serving = [address for peer in network.backends(service.service_id) for address in peer.addresses]
@@ -122,7 +138,7 @@ def _own_records(network: KnownNetwork, peer: NetworkPeer, of_stack: _Records) -
     service = network.services.get(peer.service_id)
     if service is None or peer.serving:
         return {}
-    return {key: peer.addresses for key in _keys(network, service.names) if not of_stack[key]}
+    return {key: peer.addresses for key in _keys(network, _names(service)) if not of_stack[key]}
 
 
 def _pointers(network: KnownNetwork) -> _Records:

@@ -15,6 +15,7 @@ from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.transport.hijack import Connection
 from core.transport.streams import MAX_DATA, Stream
 from manager.queries.tasks import ended_by_itself, is_dead, is_wanted
+from manager.teams import policy
 from manager.workloads.one_offs import check_no_second_writer, one_off_spec
 from proto.streams_pb2 import EngineCall, StreamRequest
 from pyswarm.common import api
@@ -51,6 +52,7 @@ async def run(request: web.Request) -> web.StreamResponse:
     spec = read_service_spec(body.get("Spec"))
     with closing(Hijack(request)) as client:
         view, _ = await rpc(cluster.read_state())
+        policy.check_service(view, spec)
         if not body.get("HasCommand"):
             check_no_second_writer(view, spec)
         spec = with_credentials(spec, request, view.service_by_name(spec.name))

@@ -19,6 +19,7 @@ from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.scheduler.unknown_keys import warnings_on
 from manager.storage.volumes import problems
+from manager.teams import policy
 from manager.workloads.autoscaler.checks import autoscale_warnings
 from pyswarm.common import api
 from pyswarm.common.http import as_json, json_response, read_body
@@ -198,6 +199,7 @@ async def check(request: web.Request) -> web.Response:
             raise ServiceRefused(spec.name, error.message) from None
     view, _ = await cluster.read_state()
     for spec in specs:
+        policy.check_service(view, spec)
         check_fixed_addresses(view, spec)
         check_features(view, spec, view.service_by_name(spec.name))
     unlikely = (text for spec in specs for text in unlikely_values(spec))

@@ -1,0 +1,108 @@
+"""Counts what a team's specs ask for, and refuses a change that raises it above the quota."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import astuple, replace
+
+from core.errors import PermissionDenied
+from core.model import Config, Image, Network, Quota, Release, Secret, ServiceMode, ServiceSpec, Team, TeamSpec
+from core.settings.releases import ACTIVE, Revert, State
+from core.settings.service import settings_of
+from core.settings.teams import RESOURCES, is_own, limits_of, stack_of
+from manager.images.catalog import stored_size
+from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
+from manager.queries.releases import changed_services, count_of, target_of
+from manager.queries.tasks import satisfies
+from manager.queries.teams import suits_team, team_of
+from manager.state.store import View
+
+_NEAR = 0.9
+
+
+def usage_of(view: View, team: Team) -> Quota:
+    """Return what counts against the team's quota. A stack with an active release has the most of its present state,
+    the release's goal and the state after a revert."""
+    own = team.spec
+    stacks: dict[str, dict[str, ServiceSpec]] = defaultdict(dict)
+    for service in view.services():
+        if is_own(own, service.spec.name):
+            stacks[stack_of(service.spec.name)][service.spec.name.lower()] = service.spec
+    active = {item.stack: item for item in view.all(Release) if item.state in ACTIVE and is_own(own, item.stack)}
+    total = [0, 0, 0, 0]
+    for stack in stacks.keys() | active.keys():
+        states = [stacks[stack], *(_goals(view, active[stack], stacks[stack]) if stack in active else ())]
+        most = map(max, zip(*(_count(view, own, state) for state in states), strict=True))
+        total = [one + other for one, other in zip(total, most, strict=True)]
+    named = [item for item in view.all(Network) if not item.removed]
+    names = [item.spec.name for item in named] + [*{item.spec.name for item in view.all(Secret)}]
+    names += {item.spec.name for item in view.all(Config)}
+    images = stored_size(image for image in view.all(Image) if is_own(own, image.spec.name))
+    tasks, cpus, memory, services = total
+    return Quota(tasks, cpus, memory, images, services + sum(is_own(own, name) for name in names))
+
+
+@contextmanager
+def within_quota(view: View, name: str) -> Iterator[None]:
+    """Raise PermissionDenied if the block's writes to `view` raise the usage of the name's team above its quota."""
+    team = team_of(view, name)
+    before = usage_of(view, team) if team is not None and team.spec.quota != Quota() else None
+    yield
+    if team is None or before is None:
+        return
+    for resource, old, new, most in zip(
+        RESOURCES, *map(astuple, (before, usage_of(view, team), team.spec.quota)), strict=True
+    ):
+        if new > max(old, most) and most:
+            raise PermissionDenied(
+                f"{name} exceeds the quota of team {team.spec.name} for {resource.noun}: the team has "
+                f"{resource.show(old)} of {resource.show(most)}, and would have {resource.show(new)}. Use less, or ask "
+                f"an admin for `pyswarm team update {team.spec.name} --max-{resource.flag} ...`"
+            )
+
+
+def of_teams(view: View) -> Iterator[Finding]:
+    """Yield a finding for each quota that is nearly used up."""
+    for team in (team for team in view.all(Team) if team.spec.quota != Quota()):
+        subject = Subject(SubjectKind.TEAM, team.spec.name, team.id)
+        for resource, used, most in zip(
+            RESOURCES, astuple(usage_of(view, team)), astuple(team.spec.quota), strict=True
+        ):
+            if most and used >= most * _NEAR:
+                message = (
+                    f"the team has {resource.show(used)} of its quota of {resource.show(most)} for {resource.noun}"
+                )
+                command = f"pyswarm team update {team.spec.name} --max-{resource.flag} ..."
+                yield Finding(Code.QUOTA, Severity.WARNING, message, "to raise it", command=command, subject=subject)
+
+
+def _goals(view: View, release: Release, present: Mapping[str, ServiceSpec]) -> Iterator[dict[str, ServiceSpec]]:
+    """Yield the stack's specs after the release, and after its revert."""
+    reverts = [] if release.options.revert == Revert.NEVER else [replace(release, state=State.REVERTING)]
+    for way in (release, *reverts):
+        goals = {
+            item.name.lower(): target_of(way, item, view.service_by_name(item.name)) for item in changed_services(way)
+        }
+        yield {name: spec for name, spec in {**present, **goals}.items() if spec is not None}
+
+
+def _count(view: View, team: TeamSpec, specs: Mapping[str, ServiceSpec]) -> tuple[int, int, int, int]:
+    """Return the tasks, nano-CPUs, bytes of memory and services of one stack."""
+    tasks = cpus = memory = 0
+    for spec in specs.values():
+        sidecar, limits = settings_of(spec).sidecar, limits_of(team, spec.task)
+        reserved = (spec.task.resources and spec.task.resources.reservations) or limits
+        number = _tasks(view, team, specs.get(sidecar.main.lower(), spec) if sidecar else spec)
+        tasks += number
+        cpus += number * max(limits.nano_cpus, reserved.nano_cpus)
+        memory += number * max(limits.memory_bytes, reserved.memory_bytes)
+    return tasks, cpus, memory, len(specs)
+
+
+def _tasks(view: View, team: TeamSpec, spec: ServiceSpec) -> int:
+    if spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
+        return sum(satisfies(node, spec.task) and suits_team(team, node) for node in view.nodes())
+    if spec.mode.is_job:
+        return min(spec.concurrency, spec.completions)
+    autoscale = settings_of(spec).autoscale
+    return autoscale.maximum if autoscale and count_of(spec) else count_of(spec)

@@ -258,7 +258,9 @@ class Control:
         def check(copy: Scratch) -> ReleaseResult:
             if dry_run:
                 submission.assume_images(copy.tx, request, new_id)
-            return submission.check_release(copy.tx, release_id, request, new_id, copy.now)
+            tried = submission.check_release(copy.tx, release_id, request, new_id, copy.now)
+            submission.check_rollback_names(tried.release or Release())
+            return tried
 
         result = await self._explain(check)
         if dry_run:

@@ -25,6 +25,7 @@ from core.model import (
 from core.model.secrets_and_configs import kind_of, noun_of
 from core.settings.labels import STACK, STACK_RECORD
 from core.settings.releases import Action, Cause, Outcome, Revert, State
+from core.settings.stacks import has_prefix
 from core.units import format_size
 from manager.control import secrets_and_configs
 from manager.control.networks import create_network
@@ -82,6 +83,16 @@ def check_release(tx: Transaction, release_id: str, request: ReleaseRequest, ids
             ) from None
     check_own_certificates(tx, [route for _, route in uses_of(tx, rotated)], now)
     return result
+
+
+def check_rollback_names(release: Release) -> None:
+    """Raise FailedPrecondition if a rollback changes a service that has the stack's label, but not its prefix."""
+    for member in changed_services(release) if release.is_rollback else ():
+        if not has_prefix(release.stack, member.name):
+            raise FailedPrecondition(
+                f"cannot return to the earlier state of {release.stack}, because the name of its service "
+                f"{member.name} is outside the stack. Deploy the earlier files instead"
+            )
 
 
 def assume_images(tx: Transaction, request: ReleaseRequest, ids: IdSource) -> None:

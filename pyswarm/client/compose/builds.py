@@ -41,10 +41,10 @@ class Build:
 
 def built_name(stack: str, service: str) -> str:
     """Return the name under which the cluster stores the builds of a service, such as `pyswarm.invalid/shop/web`."""
-    return f"{CLUSTER_REGISTRY}/{_part(stack)}/{_part(service)}"
+    return f"{CLUSTER_REGISTRY}/{name_part(stack)}/{name_part(service)}"
 
 
-def _part(name: str) -> str:
+def name_part(name: str) -> str:
     """Return `name` as a part of an image's name. If it must be changed, a hash keeps different names apart."""
     if len(name) <= _MAX_PART and re.fullmatch("[a-z0-9._-]+", name) and is_image_name(name):
         return name

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from core.docker.images import CLUSTER_REGISTRY, cluster_reference, split_reference
 from core.errors import PyswarmError
-from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name
+from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name, name_part
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import IMAGE, service_name
 from pyswarm.client.connection import Client
@@ -77,7 +77,7 @@ class StackBuilds:
         self._jobs = list(jobs.values())
         flags = [flag for flag, is_given in (("--no-cache", options.no_cache), ("--pull", options.pull)) if is_given]
         is_brief = options.is_safe and os.environ.get("BUILDKIT_PROGRESS") != "plain"
-        self._building = Building(client, options.builder, flags, reporter, is_brief)
+        self._building = Building(client, name_part(desired.name), options.builder, flags, reporter, is_brief)
         for job in self._jobs if not options.rebuilds else ():
             found = self._building.stored_builds(job.inputs)
             running = {self._running.get(service["Name"]) for service in job.services}

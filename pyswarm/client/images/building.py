@@ -13,8 +13,8 @@ from core.errors import FailedPrecondition, PermissionDenied, PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.images.builders import Builder, Built, ClientBuilder, NodeBuilder
 from pyswarm.client.images.inputs import Inputs
-from pyswarm.client.images.local import ENGINE_ID, digests_by_engine_id, joined
-from pyswarm.client.images.upload import IMAGES, Progress, send_blobs
+from pyswarm.client.images.local import ENGINE_ID, digests_by_engine_id, images_beside, joined
+from pyswarm.client.images.upload import Progress, send_blobs
 from pyswarm.client.progress.report import Line
 from pyswarm.common import api
 from pyswarm.common.builds.docker import Output
@@ -39,22 +39,25 @@ class BuildReporter(Protocol):
 
 
 class Building:
-    """`choice` is `auto`, `client` or `node`. `flags` are added to each `docker build`."""
+    """`choice` is `auto`, `client` or `node`. `flags` are added to each `docker build`.
+
+    `stack` is the first part of the images' names. Only images with this part are reused.
+    """
 
     def __init__(
-        self, client: Client, choice: str, flags: Sequence[str], reporter: BuildReporter, is_brief: bool
+        self, client: Client, stack: str, choice: str, flags: Sequence[str], reporter: BuildReporter, is_brief: bool
     ) -> None:
         self._is_brief = is_brief
         self._client = client
         self._choice = choice
         self._flags = flags
         self._reporter = reporter
-        self._stored: list[api.Image] = client.get(IMAGES)
+        self._stored = images_beside(client, stack)
         self._in_engine: dict[tuple[Builder, Inputs], str] = {}
         """The platform of the last image that a builder has made from the inputs."""
 
     def stored_builds(self, inputs: Inputs) -> list[api.Image]:
-        """Return the usable images that were built from the same inputs, newest first."""
+        """Return the stack's usable images that were built from the same inputs, newest first."""
         return [
             image
             for image in self._stored

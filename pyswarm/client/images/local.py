@@ -39,7 +39,7 @@ def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, 
         raise FailedPrecondition(
             f"{error.message.rstrip('.')}; run this command on a machine whose Docker Engine has {image}"
         ) from None
-    known = digests_by_engine_id(client.get(IMAGES)).get(image_id)
+    known = digests_by_engine_id(images_beside(client, name)).get(image_id)
     digest, index = (known, {}) if known else joined(send_local_image(client, docker, image_id, progress))
     return store_image(client, name, digest, index, progress, tag, {ENGINE_ID: image_id})
 
@@ -63,6 +63,14 @@ def joined(manifests: Sequence[Descriptor]) -> tuple[str, Mapping[str, bytes]]:
         return manifests[0]["digest"], {}
     index = index_of(manifests)
     return digest_of(index), {digest_of(index): index}
+
+
+def images_beside(client: Client, name: str) -> list[api.Image]:
+    """Return the stored images whose names have the same first part as `name`, which is the stack of a build.
+
+    Only their labels can be trusted: whoever may push an image can give it the labels of any other.
+    """
+    return [image for image in client.get(IMAGES) if image["Name"].partition("/")[0] == name.partition("/")[0]]
 
 
 def digests_by_engine_id(stored: Sequence[api.Image]) -> dict[str, str]:

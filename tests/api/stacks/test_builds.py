@@ -101,6 +101,14 @@ async def test_unchanged_files_are_built_once_for_all_machines_and_a_change_is_p
     assert project.images() == first
 
 
+async def test_image_of_another_stack_with_the_same_labels_is_not_reused(project, pyswarm, cluster):
+    await project.deploy()
+    await pyswarm("stack", "rm", "shop")
+    (image,) = cluster.store.all(Image)
+    await cluster.write(lambda tx: tx.update(replace(image, spec=replace(image.spec, name="shopping/web"))))
+    assert "Building shop_web" in await project.deploy()
+
+
 async def test_auto_says_why_it_skips_an_installed_docker(project):
     output = await project.deploy()
     assert re.search(r"Not using this machine's docker command: .*no-engine\.sock", output)
@@ -247,6 +255,8 @@ async def test_pushed_image_is_listed_and_removed(project, pyswarm, engine):
     environment = {"DOCKER_HOST": engine.url}
     first = await pyswarm.run("image", "push", "busybox", environment=environment)
     assert "image: sent" in first.stdout, first.stderr
+    other = await pyswarm.run("image", "push", "busybox", "team/tools:2", environment=environment)
+    assert other.stdout.startswith("image: reading it"), "the labels of another stack's image are not trusted"
     second = await pyswarm.run("image", "push", "busybox", "team/tools:2", environment=environment)
     assert second.stdout.startswith("Stored pyswarm.invalid/team/tools:2@sha256:"), "a known image is not read again"
     missing = await pyswarm.run("image", "push", "absent", environment=environment)

@@ -1,5 +1,7 @@
 """`stack rollback` and `stack deploy --rollback-on-failure`."""
 
+import json
+import zlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
@@ -7,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from core.model import UpdateState, UpdateStatus
+from core.settings.labels import STACK
 from manager.queries.tasks import replicas_of
 from manager.state.store import Store, Transaction
 from pyswarm.cli.stack.plan import CHANGES
@@ -247,3 +250,47 @@ async def test_deploy_changes_no_service_before_credentials_are_read_and_the_ear
     refused = await deploy(SECOND, "two", "--detach")
     assert (refused.exit, f"config {RECORD} already exists" in refused.stderr) == (1, True)
     assert state(cluster.store) == before
+
+
+OWN = {"Name": "shop_x", "Labels": {STACK: "shop"}, "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
+
+
+@pytest.mark.parametrize(
+    ("name", "spec"),
+    [
+        ("shopping_x", OWN | {"Name": "shopping_x"}),
+        ("shop_x", OWN | {"Name": "blog_x"}),
+        ("shop_x", OWN | {"name": "blog_x"}),
+        ("shop_x", OWN | {"Labels": {STACK: "blog"}}),
+        ("shop_x", OWN | {"LABELS": {}}),
+        ("blog_x", None),
+    ],
+)
+async def test_rollback_refuses_a_record_with_a_service_outside_the_stack(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy, tmp_path: Path, name: str, spec: object
+):
+    await deploy(FIRST, "one", "--detach")
+    record = tmp_path / "record"
+    record.write_bytes(zlib.compress(json.dumps({"specs": {"shop_old": None, name: spec}}).encode()))
+    await pyswarm("config", "create", f"--label={STACK}=shop", RECORD, str(record))
+    index = cluster.store.index
+    refused = await pyswarm.run("stack", "rollback", "--detach", "shop")
+    assert (refused.exit, cluster.store.index) == (1, index)
+    assert f"its service {name!r} is outside the stack" in refused.stderr
+
+    record.write_bytes(zlib.compress(json.dumps({"specs": {"shop_old": None, "shop_x": OWN}}).encode()))
+    await pyswarm("config", "update", RECORD, str(record))
+    await pyswarm("stack", "rollback", "--detach", "shop")
+    assert state(cluster.store).keys() == {"shop_web", "shop_db", "shop_x"}
+
+
+async def test_rollback_of_a_release_creates_no_service_outside_the_stack(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy
+):
+    await deploy(FIRST, "one", "--detach")
+    await pyswarm("service", "create", "-d", "--no-resolve-image", "--name=blog_x", f"--label={STACK}=shop", "busybox")
+    await deploy(FIRST, "one", "--detach")
+    index = cluster.store.index
+    refused = await pyswarm.run("stack", "rollback", "--detach", "shop")
+    assert (refused.exit, cluster.store.index) == (1, index)
+    assert "its service blog_x is outside the stack" in refused.stderr

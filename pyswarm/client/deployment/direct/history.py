@@ -10,11 +10,14 @@ import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from typing import Any
 
 from core.errors import PyswarmError
-from core.settings.labels import STACK_RECORD
+from core.settings.labels import STACK, STACK_RECORD
+from core.settings.stacks import is_in_stack
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Client, path_to
+from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.retry import with_retries
 from pyswarm.common import api
@@ -77,6 +80,20 @@ def leaves_services(existing: Mapping[str, api.Service], specs: Specs) -> bool:
 def read_record(client: Client, stack: str) -> Record | None:
     found = _config(client, stack)
     return Record(**json.loads(zlib.decompress(base64.b64decode(found["Spec"]["Data"])))) if found else None
+
+
+def check_record(stack: str, record: Record) -> None:
+    """Raise OperationFailed if the record has a service outside the stack. Any user of the stack can write it."""
+    for name, spec in (*record.specs.items(), *record.undone.items()):
+        # The daemon ignores the case of keys, and uses the last of equal ones.
+        fields: Mapping[str, Any] = {key.lower(): value for key, value in (spec or {}).items()}
+        labels = {STACK: stack} if spec is None else fields.get("labels") or {}
+        if not is_in_stack(stack, name, labels) or (spec is not None and fields.get("name") != name):
+            raise OperationFailed(
+                f"cannot return to the earlier state of {stack}, because the name or the label {STACK} of its service "
+                f"{name!r} is outside the stack. Nothing was changed. Deploy the earlier files instead, or remove "
+                f"this record with `pyswarm config rm {_name(stack)}`"
+            )
 
 
 def write_record(client: Client, stack: str, record: Record | None) -> None:

@@ -5,7 +5,14 @@ from functools import partial
 from typing import NamedTuple
 
 from pyswarm.client.connection import Client, files_path, path_to
-from pyswarm.client.deployment.direct.history import Record, Specs, leaves_services, read_record, write_record
+from pyswarm.client.deployment.direct.history import (
+    Record,
+    Specs,
+    check_record,
+    leaves_services,
+    read_record,
+    write_record,
+)
 from pyswarm.client.deployment.direct.sending import (
     description,
     is_same_spec,
@@ -59,6 +66,7 @@ def roll_back_directly(
         raise OperationFailed(
             f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` created it"
         )
+    check_record(stack, record)
     restoration = plan_restoration(client, stack, record.specs, with_registry_auth, reporter)
     has_changes = bool(restoration.removed or restoration.specs)
     if not has_changes:

@@ -1,0 +1,19 @@
+"""Decides which objects belong to a stack. Anyone can set a label, so the name must agree with it."""
+
+from collections.abc import Mapping
+
+from core.limits import MAX_SERVICE_NAME
+from core.settings.labels import STACK
+
+_LONGEST_PREFIX = MAX_SERVICE_NAME - 7
+"""A service's name that is too long is cut to this length, and gets a hash."""
+
+
+def has_prefix(stack: str, name: str) -> bool:
+    """Return whether the name is one that the stack gives its objects, such as `shop_db` or `shop.data`."""
+    return name.startswith((f"{stack}_"[:_LONGEST_PREFIX], f"{stack}."))
+
+
+def is_in_stack(stack: str, name: str, labels: Mapping[str, str]) -> bool:
+    """Return whether an object has both the stack's prefix and its label."""
+    return has_prefix(stack, name) and labels.get(STACK) == stack

@@ -5783,6 +5783,7 @@ class Release(_message.Message):
     PINS_FIELD_NUMBER: _builtins.int
     EARLIER_PINS_FIELD_NUMBER: _builtins.int
     UNDOES_FIELD_NUMBER: _builtins.int
+    EXPIRY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     stack: _builtins.str
     number: _builtins.int
@@ -5811,6 +5812,8 @@ class Release(_message.Message):
     def pins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def earlier_pins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def expiry(self) -> Global___Expiry: ...
     def __init__(
         self,
         *,
@@ -5833,14 +5836,41 @@ class Release(_message.Message):
         pins: _abc.Iterable[_builtins.str] | None = ...,
         earlier_pins: _abc.Iterable[_builtins.str] | None = ...,
         undoes: _builtins.int = ...,
+        expiry: Global___Expiry | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "expiry", b"expiry", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "expiry", b"expiry", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Release: _TypeAlias = Release  # noqa: Y015
+
+@_typing.final
+class Expiry(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TTL_FIELD_NUMBER: _builtins.int
+    AT_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    ttl: _builtins.int
+    at: _builtins.int
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        ttl: _builtins.int = ...,
+        at: _builtins.int = ...,
+        volumes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "ttl", b"ttl", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Expiry: _TypeAlias = Expiry  # noqa: Y015
 
 @_typing.final
 class WantedService(_message.Message):
@@ -5901,11 +5931,13 @@ class ReleaseRequest(_message.Message):
     ROLLBACK_TO_FIELD_NUMBER: _builtins.int
     RUN_JOBS_FIELD_NUMBER: _builtins.int
     CREDENTIALS_FIELD_NUMBER: _builtins.int
+    TTL_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     prune: _builtins.bool
     is_rollback: _builtins.bool
     rollback_to: _builtins.int
     run_jobs: _builtins.bool
+    ttl: _builtins.int
     @_builtins.property
     def options(self) -> Global___ReleaseOptions: ...
     @_builtins.property
@@ -5932,12 +5964,15 @@ class ReleaseRequest(_message.Message):
         rollback_to: _builtins.int = ...,
         run_jobs: _builtins.bool = ...,
         credentials: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        ttl: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "options", b"options", "ttl", b"ttl"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "credentials", b"credentials", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "configs", b"configs", "credentials", b"credentials", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack", "ttl", b"ttl"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__ttl: _TypeAlias = _typing.Literal["ttl"]  # noqa: Y015
+    _WhichOneofArgType__ttl: _TypeAlias = _typing.Literal["_ttl", b"_ttl"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__ttl) -> _WhichOneofReturnType__ttl | None: ...
 
 Global___ReleaseRequest: _TypeAlias = ReleaseRequest  # noqa: Y015
 

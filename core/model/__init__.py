@@ -90,6 +90,7 @@ from core.model.objects import (
 )
 from core.model.paths import HostPathSpec, PathKind, PathOrder, PathState
 from core.model.releases import (
+    Expiry,
     ReleaseCause,
     ReleasedObject,
     ReleasedService,
@@ -227,6 +228,7 @@ __all__ = [
     "Endpoint",
     "EndpointMode",
     "EndpointSpec",
+    "Expiry",
     "Explanation",
     "FailureAction",
     "FailureStreak",

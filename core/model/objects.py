@@ -11,7 +11,7 @@ from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
 from core.model.notifiers import Alert, Notification, NotifierSpec
 from core.model.paths import HostPathSpec, PathState
-from core.model.releases import ReleaseCause, ReleasedObject, ReleasedService, ReleaseMark, ReleaseOptions
+from core.model.releases import Expiry, ReleaseCause, ReleasedObject, ReleasedService, ReleaseMark, ReleaseOptions
 from core.model.router_messages import RouteError
 from core.model.router_settings import AcmeAccount, RouterSpec
 from core.model.spec import (
@@ -540,7 +540,9 @@ class Release:
     revert_cause: ReleaseCause | None = None
     """Why the revert has failed."""
     ended_at: int = 0
-    """Set when the specs are dropped. Until then, the last change of an ended release is its end."""
+    """Set when an ended release is changed. Until then, its last change is its end."""
+    expiry: Expiry | None = None
+    """Counts only in the stack's newest release."""
 
     @property
     def name(self) -> str:

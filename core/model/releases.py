@@ -83,6 +83,17 @@ class ReleaseMark:
 
 
 @dataclass(frozen=True, slots=True)
+class Expiry:
+    """Says when the leader removes a stack."""
+
+    ttl: int = 0
+    at: int = 0
+    """The time of the last deployment, plus `ttl`."""
+    volumes: tuple[str, ...] = ()
+    """The names of the volumes that the stack's deployments have introduced. No others are deleted."""
+
+
+@dataclass(frozen=True, slots=True)
 class WantedService:
     spec: ServiceSpec = field(default_factory=ServiceSpec)
     after: tuple[str, ...] = ()
@@ -106,3 +117,5 @@ class ReleaseRequest:
     """Whether a rollback includes one-shot services."""
     credentials: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The registries' credentials for a rollback, by the names of the services."""
+    ttl: int | None = None
+    """The time after which the leader removes the stack; 0 ends an earlier ttl."""

@@ -2,17 +2,24 @@
 
 from dataclasses import replace
 
-from core.model import Release, ReleaseCause, Service, ServiceSpec
+from core.model import Expiry, Release, ReleaseCause, Service, ServiceSpec
 from core.settings.labels import STACK
-from core.settings.releases import Cause, State
+from core.settings.releases import ACTIVE, Cause, State
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.queries.releases import active_release, changed_services, has_same_settings
+from manager.queries.releases import active_release, changed_services, has_same_settings, newest_release, services_of
 from manager.state.store import Transaction
 
 
 def supersede(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
     """End an active release without a revert. One that has failed before keeps its cause."""
     tx.change(release, state=State.SUPERSEDED, cause=release.cause or cause, revert_cause=release.cause and cause)
+
+
+def set_expiry(tx: Transaction, stack: str, expiry: Expiry | None) -> None:
+    """Store the expiry in the stack's newest release, if it has one."""
+    if (release := newest_release(tx, stack)) is not None and release.expiry != expiry:
+        ended_at = 0 if release.state in ACTIVE else release.ended_at or release.meta.updated_at
+        tx.change(release, expiry=expiry, ended_at=ended_at)
 
 
 def note_change(tx: Transaction, before: Service | None, after: Service | None, by: str) -> None:
@@ -22,7 +29,10 @@ def note_change(tx: Transaction, before: Service | None, after: Service | None, 
     """
     service = after or before
     assert service is not None
-    release, name = active_release(tx, service.spec.labels.get(STACK, "")), service.spec.name
+    stack, name = service.spec.labels.get(STACK, ""), service.spec.name
+    release = active_release(tx, stack)
+    if before is None and release is None and len(services_of(tx, stack)) == 1:
+        set_expiry(tx, stack, None)  # a new stack must not inherit the ttl of a removed one
     if before and after and before.job_status == after.job_status and has_same_settings(before.spec, after.spec):
         is_released = release is not None and before.release is not None and before.release.id == release.id
         if is_released and before.canary is None and state_of(before) not in HALTED:

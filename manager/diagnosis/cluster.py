@@ -7,7 +7,7 @@ from core.model import Node, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
 from core.versions import mixed_versions
 from manager.diagnosis.nodes import of_nodes, subject_of_node
-from manager.diagnosis.releases import of_releases
+from manager.diagnosis.releases import of_expiries, of_releases
 from manager.diagnosis.route_check import RouteCheck
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
@@ -33,7 +33,8 @@ def of_objects(view: View, now: int) -> list[Finding]:
         *of_images(view),
         *of_teams(view),
     )
-    return [*_of_versions(view), *of_notifiers(view), *of_nodes(view), *of_data, *of_releases(view, now)]
+    of_stacks = (*of_releases(view, now), *of_expiries(view, now))
+    return [*_of_versions(view), *of_notifiers(view), *of_nodes(view), *of_data, *of_stacks]
 
 
 def _of_versions(view: View) -> Iterator[Finding]:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from core.model import Release
 from core.settings.releases import ACTIVE, Cause, State
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
-from manager.queries.releases import changed_services, releases_of, services_of
+from manager.queries.releases import changed_services, expiry_of, releases_of, services_of
 from manager.state.store import View
 
 
@@ -23,6 +23,22 @@ def of_releases(view: View, now: int) -> Iterator[Finding]:
             )
 
 
+def of_expiries(view: View, now: int) -> Iterator[Finding]:
+    for stack in sorted({release.stack for release in view.all(Release) if release.expiry}):
+        if (expiry := expiry_of(view, stack)) is not None:
+            left = f"in {whole_seconds(expiry.at - now)}, unless it is deployed again"
+            when = (
+                left if expiry.at > now else "now; the volumes wait until their tasks have ended and their nodes are up"
+            )
+            yield Finding(
+                Code.TTL,
+                Severity.NOTE,
+                f"stack {stack} has a ttl, and is removed with the data of its volumes {when}",
+                subject=Subject(SubjectKind.STACK, stack),
+                services=tuple(sorted(services_of(view, stack))),
+            )
+
+
 def _outcome(release: Release, now: int) -> tuple[Severity, str] | None:
     name, cause = f"release {release.number}", release.cause
     if release.state in ACTIVE:
@@ -31,7 +47,8 @@ def _outcome(release: Release, now: int) -> tuple[Severity, str] | None:
         return Severity.PROGRESS, f"{name} is still {release.state} after {age}; it changes {changed}"
     if cause is None or release.state == State.SUPERSEDED:
         return None
-    needs_attention = cause.code != Cause.CANCELLED and now - release.meta.updated_at < ROLLBACK_WARNING
+    ended_at = release.ended_at or release.meta.updated_at
+    needs_attention = cause.code != Cause.CANCELLED and now - ended_at < ROLLBACK_WARNING
     ending = f"{name} {'was reverted' if release.state == State.REVERTED else 'has failed'}"
     message = ": ".join(filter(None, (ending, cause.service, cause.message)))
     return Severity.WARNING if needs_attention else Severity.NOTE, message

@@ -90,6 +90,8 @@ class Code(StrEnum):
     """The last update has failed and was rolled back."""
     RELEASE = "release"
     """A stack's newest release runs, has failed or was reverted."""
+    TTL = "ttl"
+    """A stack has a ttl, after which it is removed with its data."""
     REPLICAS = "replicas"
     """The service is stopped, or not all of its tasks exist yet."""
     IMAGE = "image"

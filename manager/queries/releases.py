@@ -7,11 +7,12 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from core.codec import dump, load
-from core.model import Release, ReleasedService, ReleaseSpecs, Service, ServiceSpec
+from core.model import Expiry, Release, ReleasedService, ReleaseSpecs, Service, ServiceSpec, Volume
 from core.settings.defaults import without_defaults
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
 from core.settings.service import with_kept_replicas
+from manager.queries.bindings import present
 from manager.state.store import View
 
 
@@ -48,6 +49,19 @@ def newest_release(view: View, stack: str) -> Release | None:
 def active_release(view: View, stack: str) -> Release | None:
     newest = newest_release(view, stack)
     return newest if newest is not None and newest.state in ACTIVE else None
+
+
+def expiry_of(view: View, stack: str) -> Expiry | None:
+    """Return when the stack is removed; None if it has no ttl, or neither services nor volumes any more."""
+    release = newest_release(view, stack)
+    if release is None or release.expiry is None:
+        return None
+    has_volumes = (has_volume(view, name) for name in release.expiry.volumes)
+    return release.expiry if release.state in ACTIVE or services_of(view, stack) or any(has_volumes) else None
+
+
+def has_volume(view: View, name: str) -> bool:
+    return view.named(Volume, name) is not None or bool(present(view, name))
 
 
 def changed_services(release: Release) -> list[ReleasedService]:

@@ -42,7 +42,9 @@ from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.control.nodes import forget_node
 from manager.control.secrets_and_configs import add_version
+from manager.control.superseding import set_expiry
 from manager.queries.nodes import hostname_of
+from manager.queries.releases import newest_release
 from manager.state.backup import BlobData, read_copy
 from manager.state.log_keys import with_log_key
 from manager.state.store import Change, Store, Transaction, View, encode_entry
@@ -145,6 +147,9 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
         tx.delete(Task, task.id)
     for job in [service for service in tx.services() if service.cron is not None]:
         tx.update(restored(job, now))
+    for release in tx.all(Release):  # the stack may have been deployed again since the backup
+        if (expiry := release.expiry) is not None and release == newest_release(tx, release.stack):
+            set_expiry(tx, release.stack, replace(expiry, at=now + expiry.ttl))
     if level_of(tx) >= targets.SINCE:
         cluster = replace(cluster, former_nodes=_labels_of_nodes(tx))
     for node in list(tx.nodes()):

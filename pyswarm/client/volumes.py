@@ -6,6 +6,7 @@ A daemon of an earlier version lacks these API calls. The functions then find no
 from collections.abc import Sequence
 
 from core.settings.labels import STACK
+from core.settings.stacks import is_in_stack
 from core.settings.volumes import Policy
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
@@ -35,3 +36,14 @@ def volumes_of_stack(client: Client, stack: str, services: Sequence[api.Service]
     used = volumes_used_by(client, services)
     labelled = unless_not_found(lambda: client.get(VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}}))
     return [*used, *(volume for volume in labelled or () if not volume["Services"])]
+
+
+def own_volumes(stack: str, services: Sequence[api.Service], volumes: Sequence[api.Volume]) -> list[str]:
+    """Return the names of the `volumes` that are the stack's own, and that only its `services` use."""
+    mounts = [mount for service in services for mount in named_volumes(service["Spec"])]
+    # The mount of an external volume has no labels, and only its mounts have those of a volume without a home.
+    labels = [(mount["Source"], (mount.get("VolumeOptions") or {}).get("Labels") or {}) for mount in mounts]
+    labels += [(volume["Name"], volume["Labels"]) for volume in volumes if volume["Bound"]]
+    own = {name for name, _ in labels} - {name for name, found in labels if not is_in_stack(stack, name, found)}
+    users = {service["Spec"]["Name"] for service in services}
+    return sorted(own & {volume["Name"] for volume in volumes if users.issuperset(volume["Services"])})

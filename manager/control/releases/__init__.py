@@ -12,4 +12,6 @@ tasks, so a new leader continues. A user's update clears this mark and supersede
 unless it only scales (`manager/control/superseding.py`). A one-shot service that is no job gets a forced update for
 each run, so that no earlier task counts as its result. `Service.halted` ends its retries. The clean-ups of images and
 of old secret versions keep what `pins` names.
+
+A stack's ttl is stored in its newest release, which is kept until the stack's volumes are gone (`expiry.py`).
 """

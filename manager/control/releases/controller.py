@@ -1,4 +1,4 @@
-"""The leader's controller for releases. It also deletes what old releases no longer need to keep."""
+"""The leader's controller for releases. It also removes expired stacks, and what old releases need not keep."""
 
 from collections.abc import Sequence
 
@@ -7,16 +7,19 @@ from core.ids import IdSource
 from core.model import Cluster, Release, Service, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS
+from manager.control.releases.expiry import remove_expired
 from manager.control.releases.steps import Routing, advance
-from manager.queries.releases import active_release, last_change, releases_of, restorable, services_of
+from manager.queries.releases import active_release, expiry_of, last_change, releases_of, restorable, services_of
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
 
 LEADER_GRACE = 60 * SECOND
-"""A new leader lets no release reach a time limit within this time (ns), because nodes must reconnect first."""
+"""A new leader lets no release or stack reach a time limit within this time (ns): nodes must reconnect first."""
 KEPT_AFTER_REMOVAL = 60 * SECOND
 """How long (ns) releases outlive their stack's last service, so that waiting clients can read their results."""
 _PERIOD = SECOND // 2
 """The time (ns) between two checks of an active release without events. Findings also change with time."""
+_REMOVAL_PERIOD = 10 * SECOND
+"""The time (ns) between two checks of a stack with a ttl of which only volumes are left."""
 
 
 class ReleaseSupervisor:
@@ -64,7 +67,11 @@ class ReleaseSupervisor:
 
     def _check(self, tx: Transaction, stack: str, now: int) -> None:
         self._earliest.pop(stack, None)
-        if advance(tx, stack, self._ids, self._routing, now, may_expire=now >= self._started_at + LEADER_GRACE):
+        expiry, grace_end = expiry_of(tx, stack), self._started_at + LEADER_GRACE
+        if expiry is not None and now >= max(expiry.at, grace_end):
+            remove_expired(tx, stack, expiry, self._ids, now)
+            expiry = expiry_of(tx, stack)
+        if advance(tx, stack, self._ids, self._routing, now, may_expire=now >= grace_end):
             self._due[stack] = self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
         _tidy(tx, stack, now)
         services = services_of(tx, stack).values()
@@ -74,6 +81,9 @@ class ReleaseSupervisor:
             pause = sum(10 + len(tx.slots(service.id)) // 2 for service in services) * MILLISECOND
             self._earliest[stack] = now + pause
             self._due.setdefault(stack, now + max(_PERIOD, pause))
+        elif expiry is not None:
+            due = max(expiry.at, grace_end)  # without services, the expiry also ends when a user deletes the volumes
+            self._due.setdefault(stack, due if services and due > now else now + _REMOVAL_PERIOD)
         elif not services and (releases := releases_of(tx, stack)):
             if now < empty_since + KEPT_AFTER_REMOVAL:
                 self._empty_since[stack] = empty_since
@@ -96,4 +106,6 @@ def _tidy(tx: Transaction, stack: str, now: int) -> None:
             tx.delete(Release, release.id)
         elif release.has_specs and release.id not in needed:
             ended_at = now if release.meta.version == PENDING else release.meta.updated_at
-            tx.change(release, ended_at=ended_at, specs=b"", has_specs=False, pins=(), earlier_pins=())
+            tx.change(
+                release, ended_at=release.ended_at or ended_at, specs=b"", has_specs=False, pins=(), earlier_pins=()
+            )

@@ -30,16 +30,18 @@ from core.units import format_size
 from manager.control import secrets_and_configs
 from manager.control.networks import create_network
 from manager.control.references import version_with
+from manager.control.releases.expiry import next_expiry
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.steps import send
-from manager.control.superseding import supersede
+from manager.control.superseding import set_expiry, supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
 from manager.queries.releases import (
     active_release,
     changed_services,
     changes_specs,
+    expiry_of,
     is_same_spec,
     releases_of,
     services_of,
@@ -144,16 +146,20 @@ def _store_release(
     stored: Sequence[ReleasedObject | None],
 ) -> ReleaseResult:
     active, stack = active_release(tx, request.stack), request.stack
+    expiry = expiry_of(tx, stack)
     if active is None and not services_of(tx, stack):
         for former in releases_of(tx, stack):  # of a stack that was removed just now
             tx.delete(Release, former.id)
     networks = [_store_network(tx, stack, spec, ids) for spec in request.networks]
     objects = tuple(filter(None, (*networks, *stored, *(store_file(tx, spec, ids, now) for spec in _files(request)))))
     release = replace(plan_release(tx, request), id=release_id, objects=objects)
+    expiry = next_expiry(tx, request, expiry, unpacked(release.specs).wanted.values(), now)
     skipped = tuple(member.name for member in release.services if member.action == Action.SKIP)
     if active is not None and active.state != State.REVERTING and _has_same_specs(release, active):
+        set_expiry(tx, stack, expiry)
         return ReleaseResult(Outcome.JOINED, active, objects, skipped)
     if active is None and not changed_services(release):
+        set_expiry(tx, stack, expiry)
         return ReleaseResult(Outcome.UNCHANGED, None, objects, skipped)
     if (size := len(dump(release))) > MAX_SIZE:
         raise ResourceExhausted(
@@ -168,7 +174,7 @@ def _store_release(
     for config in list(tx.configs()) if changes_specs(release) else ():
         if config.spec.name.endswith(STACK_RECORD) and config.spec.labels.get(STACK) == stack:
             tx.delete(Config, config.id)
-    release = replace(release, state=State.WAITING if busy_one_shots(tx, stack) else State.RUNNING)
+    release = replace(release, expiry=expiry, state=State.WAITING if busy_one_shots(tx, stack) else State.RUNNING)
     tx.create(release)
     return ReleaseResult(Outcome.CREATED, release, objects, skipped)
 

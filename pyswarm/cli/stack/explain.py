@@ -8,7 +8,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.stack.flags import stack_argument
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.explanations import problem_lines, read_explanation, release_findings
+from pyswarm.client.deployment.explanations import problem_lines, read_explanation, release_findings, ttl_notes
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.client.lookups import services_of
 from pyswarm.client.texts.findings import NOTE, findings_of
@@ -39,6 +39,8 @@ def explain(client: Client, stack: str) -> None:
         notes = [(name, item) for name, item in notes if item["Kind"] not in (_UNCHECKED, "not-inspected")]
     for finding in release_findings(client, stack):
         print_text(f"note: {finding['Message']}", err=True)
+    for line in ttl_notes(client, stack):
+        print_text(line, err=True)
     for line in _notes(notes):
         print_text(f"note: {line}", err=True)
 

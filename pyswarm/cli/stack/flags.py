@@ -152,6 +152,12 @@ _OPTIONS = (
         help="Use these defaults instead of the cluster's: safe waits for readiness and undoes a failed release.",
     ),
     click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files."),
+    click.option(
+        "--ttl",
+        type=POSITIVE_DURATION,
+        help="Remove the stack with its volumes' data at this time after its last deployment, such as 72h. Only a new "
+        "stack can get a ttl; 0 ends it.",
+    ),
     *_SOURCE_OPTIONS,
     click.option(
         "-d/ ",
@@ -195,6 +201,7 @@ def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
         rollback_on_failure=given["rollback_on_failure"],
         policy=given["release_policy"],
         message=given["message"],
+        ttl=given["ttl"],
         project_paths=given["project_paths"],
         leave_data=given["leave_data"],
         build=given["build"],

@@ -14,6 +14,7 @@ from pyswarm.cli.service.listing import print_services
 from pyswarm.cli.stack.flags import files_options, read_stack, stack_argument
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.connection import Client
+from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.client.lookups import objects_of, resolve_node
 
@@ -28,6 +29,8 @@ def list_stacks(client: Client, template: str) -> None:
     counts = Counter(service["Spec"]["Labels"][STACK] for service in services)
     rows = [Row(Name=name, Services=str(counts[name])) for name in sorted(counts, key=natural_sort_key)]
     print_listing(LISTING, rows, template, quiet=False)
+    for line in ttl_notes(client) if LISTING.is_table(template, quiet=False) else ():
+        print_text(line, err=True)
 
 
 @command("services", "List the services in the stack.")

@@ -21,7 +21,7 @@ from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.client.retry import across_restarts
-from pyswarm.client.texts.releases import changed_services, heading, not_deployed
+from pyswarm.client.texts.releases import changed_services, heading, not_deployed, ttl_note
 from pyswarm.client.workloads import is_cron_job
 from pyswarm.common import api
 from pyswarm.common.rights import gained_rights
@@ -43,6 +43,8 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
         return
     stack, release = desired.name, response.get("Release")
     _report_changes(desired, before, response, options, reporter)
+    if options.ttl is not None:
+        reporter.warn(ttl_note(stack, options.ttl))
     try:
         ReleaseWait(client, stack, before, options, reporter).run(release, [item["Name"] for item in desired.services])
     except OperationFailed as error:

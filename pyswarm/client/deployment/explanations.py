@@ -46,3 +46,9 @@ def release_findings(client: Client, stack: str) -> list[api.Finding]:
     """Return a finding if the stack's newest release runs, or has not succeeded."""
     filters = {"stack": [stack], "code": ["release"]}
     return unless_not_found(lambda: client.get(FINDINGS, {"filters": filters})) or []
+
+
+def ttl_notes(client: Client, stack: str = "") -> list[str]:
+    """Return a line that says when the stack expires, if it has a ttl. Without `stack`, return those of all stacks."""
+    found = unless_not_found(lambda: client.get(FINDINGS, {"filters": {"code": ["ttl"]}})) or ()
+    return [f"note: {item['Message']}" for item in found if stack in ("", item["Subject"]["Name"])]

@@ -27,6 +27,8 @@ class DeployOptions(NamedTuple):
     """Whether the cluster carries out releases. `with_cluster_settings` sets it."""
     message: str = ""
     """The user's description of the release."""
+    ttl: int | None = None
+    """The time in nanoseconds after which the cluster removes the stack; 0 ends an earlier ttl."""
     project_paths: Literal["node", "copy"] | None = None
     """Whether bind mounts of `./`, `../` and `~` mean paths on the nodes, or files that the deployment copies."""
     leave_data: tuple[str, ...] = ()

@@ -18,6 +18,7 @@ from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.retry import across_restarts
 from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none
 
 _TOO_LARGE = 413
 REGISTRY_AUTH = "X-Registry-Auth"
@@ -42,6 +43,8 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
     options = options._replace(policy=policy, has_releases=cluster.get("FeatureLevel", 0) >= SINCE)
     if policy == SAFE:
         require_releases(options, "the release policy safe")
+    if options.ttl:
+        require_releases(options, "--ttl")
     return options
 
 
@@ -65,6 +68,8 @@ def try_release(
     except ApiError as error:
         if error.status != _TOO_LARGE:
             raise
+        if options.ttl is not None:
+            raise OperationFailed(f"--ttl needs a release, but {error.reason}") from None
         reporter.warn(
             f"WARNING: {error.reason}\n"
             "`stack deploy` changes the services one by one instead. "
@@ -88,6 +93,7 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
         "Secrets": desired.files["secret"],
         "Configs": desired.files["config"],
         "Prune": options.prune,
+        **omit_none(TTL=options.ttl),
         "KeepPaused": [spec["Name"] for spec in paused],
         **commit_in(desired.source.folder),
         **settings_of(options),

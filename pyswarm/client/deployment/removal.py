@@ -6,14 +6,15 @@ from collections.abc import Mapping, Sequence
 
 from core.settings.one_offs import OF_STACK
 from core.words import pluralize
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, path_to
+from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.errors import ApiError
+from pyswarm.client.errors import ApiError, unless_not_found
 from pyswarm.client.lookups import Supporting, name_of, objects_of
 from pyswarm.client.paths import folders_used_by
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.volumes import kept_volumes
-from pyswarm.client.volumes import volumes_of_stack
+from pyswarm.client.volumes import VOLUMES, own_volumes, volumes_of_stack
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 
@@ -21,15 +22,21 @@ SUPPORTING_COLLECTIONS: Sequence[Supporting] = ("secrets", "configs", "networks"
 """In the order of their removal."""
 
 
-def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = True) -> list[str]:
-    """Remove all objects of the stack but its volumes, and return the errors. With `wait`, wait until its tasks end."""
+def remove_stack(
+    client: Client, stack: str, reporter: Reporter, wait: bool = True, with_volumes: bool = False
+) -> list[str]:
+    """Remove the stack's objects, and return the errors. With `wait`, wait until its tasks end.
+
+    Its volumes are deleted only `with_volumes`, which needs `wait`.
+    """
     services = objects_of(client, "services", stack)
     others = {collection: objects_of(client, collection, stack) for collection in SUPPORTING_COLLECTIONS}
     services += client.get("/services", {"filters": {"label": {f"{OF_STACK}={stack}": True}}})
-    if not (services or any(others.values())):
+    volumes = volumes_of_stack(client, stack, services) if services or with_volumes or any(others.values()) else []
+    own = own_volumes(stack, services, volumes) if with_volumes else []
+    if not (services or own or any(others.values())):
         reporter.warn(f"Nothing found in stack: {stack}")
         return []
-    volumes = volumes_of_stack(client, stack, services)
     folders = folders_used_by(client, services)
     errors = remove_objects(client, "services", services, reporter)
     for collection, items in others.items():
@@ -38,7 +45,9 @@ def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = Tr
         errors.append(f"failed to remove some resources from stack: {stack}")
     elif wait:
         _wait_for_tasks(client, stack, reporter)
-    for line in kept_volumes(volumes):
+        errors += filter(None, [_delete_volume(client, name, reporter) for name in own])
+        volumes = [volume for volume in volumes if volume["Name"] not in own]
+    for line in (*kept_volumes(volumes), *(ttl_notes(client, stack) if volumes and not with_volumes else ())):
         reporter.warn(line)
     for folder in folders:
         reporter.warn(f"Folder {folder['Path']} stays on {folder['Hostname']}, and the next deployment uses it there")
@@ -67,6 +76,21 @@ def remove_objects(
         except ApiError as error:
             errors.append(f"Failed to remove {noun}: {error.message}")
     return errors
+
+
+def _delete_volume(client: Client, name: str, reporter: Reporter) -> str:
+    """Delete a volume, and wait until its nodes have done so. Return the error, if any."""
+    reporter.info(f"Removing volume {name}")
+    path, advice = path_to(VOLUMES, name), "The removal continues in the cluster. Check it with `pyswarm volume ls`."
+    try:
+        unless_not_found(lambda: client.delete(path))
+    except ApiError as error:
+        return f"Failed to remove volume {name}; repeat this with `pyswarm volume rm {name}`: {error.message}"
+    while volume := across_restarts(lambda: unless_not_found(lambda: client.get(path)), advice, reporter.warn):
+        if not volume["Removing"]:
+            return volume["RemovalError"] and f"Failed to remove volume {name}: {volume['RemovalError']}"
+        time.sleep(INTERVAL)
+    return ""
 
 
 def _wait_for_tasks(client: Client, stack: str, reporter: Reporter) -> None:

@@ -115,3 +115,10 @@ def what_stays(stack: str, existed: bool) -> str:
 def how_to_undo(stack: str, existed: bool) -> str:
     undo = "return to the earlier state: pyswarm stack rollback" if existed else "remove the stack: pyswarm stack rm"
     return f"{undo} {stack}"
+
+
+def ttl_note(stack: str, ttl: int) -> str:
+    """Return what a deployment with this ttl (ns) means."""
+    if not ttl:
+        return f"note: after this deployment, stack {stack} has no ttl, and stays until you remove it"
+    return f"note: {format_duration(ttl)} after its last deployment, stack {stack} is removed with its volumes' data"

@@ -33,6 +33,7 @@ def read_deployment(fields: Fields, stack: str, by: str) -> ReleaseRequest:
         tuple(map(read_secret_spec, fields.items("Secrets"))),
         tuple(map(read_config_spec, fields.items("Configs"))),
         prune=fields.flag("Prune"),
+        ttl=fields.maybe_integer("TTL"),
     )
 
 

@@ -198,6 +198,52 @@ async def test_stack_rm_keeps_the_volume_and_volume_rm_deletes_it(pyswarm, nodes
     assert nodes.volume is None
 
 
+async def test_stack_rm_with_volumes_deletes_only_the_volumes_of_the_stack(pyswarm, nodes, cluster):
+    volumes = {"data": {}, "used": {}, "named": {"name": "other"}, "outer": {"name": "shop_outer", "external": True}}
+    db = {"image": "busybox", "volumes": [f"{key}:/{key}" for key in volumes]}
+    db["deploy"] = {"placement": {"constraints": ["node.role==worker"]}}
+    text = json.dumps({"services": {"db": db}, "volumes": volumes})
+    await pyswarm("stack", "deploy", "-d", "--resolve-image=never", "-c", "-", "shop", stdin=text)
+    await nodes.follow_orders(2)
+    await pyswarm("service", "create", "-d", "--no-resolve-image", "--mount=src=shop_used,dst=/a,ro", "busybox")
+    assert "leave out --detach" in (await pyswarm.run("stack", "rm", "--volumes", "-d", "shop")).stderr
+    removed = await nodes.run("stack rm --volumes shop")
+    assert (removed.exit, removed.lines[-1]) == (0, "Removing volume shop_data")
+    assert {volume.spec.name for volume in cluster.store.all(Volume)} == {"shop_used", "other", "shop_outer"}
+    assert re.findall(r"Volume (\w+) stays", removed.stderr) == ["other", "shop_outer", "shop_used"]
+
+
+async def test_stack_rm_with_volumes_reports_failures_and_can_be_repeated(pyswarm, nodes):
+    failed = await nodes.run("stack rm --volumes shop", error="it is in use")
+    assert (failed.exit, failed.stderr) == (1, "Failed to remove volume shop_data: it is in use\n")
+    await nodes.set_state("w1", NodeState.DOWN)
+    failed = await nodes.run("stack rm --volumes shop")
+    assert (failed.exit, "has data on w1, which is not ready" in failed.stderr) == (1, True)
+    await nodes.set_state("w1", NodeState.READY)
+    assert ((await nodes.run("stack rm --volumes shop")).exit, nodes.volume) == (0, None)
+
+
+async def test_ttl_is_shown_and_removes_a_new_stack_with_its_volume(pyswarm, nodes, cluster):
+    for verb in ("plan", "deploy"):
+        refused = await stack(pyswarm, verb, "-d", "--ttl=2h")
+        assert (refused.exit, "only a new stack can get one" in refused.stderr) == (1, True)
+    await nodes.run("stack rm --volumes shop")
+    for verb in ("plan", "deploy"):
+        assert "2h0m0s after its last deployment" in (await stack(pyswarm, verb, "-d", "--ttl=2h")).stderr
+    await nodes.follow_orders()
+    assert "--ttl 0 to keep it" in (await stack(pyswarm, "deploy", "-d")).stderr
+    listed, note = (
+        await pyswarm("stack", "ls"),
+        "note: stack shop has a ttl, and is removed with the data of its volumes",
+    )
+    assert cells(listed) == [["NAME", "SERVICES"], ["shop", "1"]]
+    assert listed.stderr.startswith(f"{note} in 1h59m")
+    assert note in (await pyswarm("stack", "explain", "shop")).stderr
+    cluster.clock.advance(2 * 3600 * 10**9)
+    await nodes.follow_orders(15)
+    assert (cluster.services, nodes.volume, cluster.store.network_by_name("shop_default")) == ({}, None, None)
+
+
 async def test_forced_rm_names_the_node_that_keeps_its_data(pyswarm, nodes):
     await pyswarm("stack", "rm", "shop")
     await nodes.set_state("w1", NodeState.DOWN)

@@ -3,8 +3,9 @@
 from aiohttp import web
 
 from manager.control.filters import finding_filter
-from manager.diagnosis import Finding
+from manager.diagnosis import Code, Finding
 from manager.diagnosis.cluster import merged
+from manager.diagnosis.releases import of_expiries
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
@@ -24,6 +25,8 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
     """
     cluster, wanted = control(request), filters(request)
     matches = finding_filter(wanted)
+    if {key: list(values) for key, values in wanted.items()} == {"code": [Code.TTL]}:  # a fast path for `stack ls`
+        return await list_response(request, list(of_expiries(*await cluster.read_state())), show_finding)
     of_services = {key: values for key in ("service", "stack") if (values := wanted.get(key))}
     found, own = await findings_of(cluster, of_services)
     inspected = await with_diagnostics(own, cluster, request.app[NODE].streams())

@@ -572,6 +572,7 @@ class Route(_message.Message):
     REDIRECTS_FIELD_NUMBER: _builtins.int
     ALLOW_FIELD_NUMBER: _builtins.int
     IDEMPOTENT_FIELD_NUMBER: _builtins.int
+    PASSWORD_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     port: _builtins.int
@@ -579,6 +580,8 @@ class Route(_message.Message):
     protocol: _builtins.str
     sticky: _builtins.bool
     idempotent: _builtins.bool
+    password: _builtins.str
+    """`allow` then has another form: see core/settings/passwords.py"""
     @_builtins.property
     def redirects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -595,10 +598,11 @@ class Route(_message.Message):
         redirects: _abc.Iterable[_builtins.str] | None = ...,
         allow: _abc.Iterable[_builtins.str] | None = ...,
         idempotent: _builtins.bool = ...,
+        password: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "host", b"host", "idempotent", b"idempotent", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "host", b"host", "idempotent", b"idempotent", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -695,11 +699,32 @@ Global___RouteServer: _TypeAlias = RouteServer  # noqa: Y015
 class RoutedService(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class PasswordsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
     SERVERS_FIELD_NUMBER: _builtins.int
     CANARY_SHARE_FIELD_NUMBER: _builtins.int
+    PASSWORDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     canary_share: _builtins.int
@@ -707,6 +732,8 @@ class RoutedService(_message.Message):
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
     @_builtins.property
     def servers(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteServer]: ...
+    @_builtins.property
+    def passwords(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -715,10 +742,11 @@ class RoutedService(_message.Message):
         routes: _abc.Iterable[Global___Route] | None = ...,
         servers: _abc.Iterable[Global___RouteServer] | None = ...,
         canary_share: _builtins.int = ...,
+        passwords: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "id", b"id", "name", b"name", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "id", b"id", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -48,6 +48,8 @@ class RoutedService:
     """Sorted by task id."""
     canary_share: int = 0
     """The percentage of requests for all canary servers together."""
+    passwords: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Maps the routes' `password` to htpasswd lines. A route without an entry accepts no one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,8 @@ class Route:
     """The networks of the accepted clients, in CIDR notation. If empty, all clients are accepted."""
     idempotent: bool = False
     """Whether requests with any method may be repeated. Then they all reuse the connections to the tasks."""
+    password: str = ""
+    """The name of the secret with the htpasswd lines of the accepted users. If empty, no password is needed."""
 
     @property
     def key(self) -> str:
@@ -37,3 +39,8 @@ class Route:
     def secrets(self) -> tuple[str, ...]:
         """The names of the one or two secrets that hold the route's own certificate and its key."""
         return tuple(self.tls.removeprefix("secret:").split("+")) if self.tls.startswith("secret:") else ()
+
+    @property
+    def all_secrets(self) -> tuple[str, ...]:
+        """The names of the secrets for the certificate and for the password."""
+        return (*self.secrets, self.password) if self.password else self.secrets

@@ -21,7 +21,7 @@ PREFIX = "pyswarm.route."
 SINCE = 5
 """The first feature level at which the labels take effect."""
 OPTIONS_SINCE = 6
-"""The first feature level with the protocol `https`, the key `idempotent` and the access log."""
+"""The first feature level with the protocol `https`, the keys `idempotent` and `password`, and the access log."""
 
 ROUTER_NAME = "pyswarm-router"
 ROUTER_RUNTIME = "pyswarm-router"
@@ -50,7 +50,8 @@ MAX_PATH = 255
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _HOST_LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _PATH = re.compile(r"(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~@:+=-]+)*/?")
-_SECRETS = re.compile(r"secret:[A-Za-z0-9][A-Za-z0-9_.-]{0,252}(?:\+[A-Za-z0-9][A-Za-z0-9_.-]{0,252})?")
+_SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,252}")
+_SECRETS = re.compile(rf"secret:{_SECRET.pattern}(?:\+{_SECRET.pattern})?")
 
 Fields = Mapping[str, str]
 """The keys and values of one route, as users write them. Commas separate the items of a list."""
@@ -85,7 +86,7 @@ def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
 
 def level_for(route: Route) -> int:
     """Return the first feature level that knows all settings of the route."""
-    return OPTIONS_SINCE if route.protocol == HTTPS or route.idempotent else SINCE
+    return OPTIONS_SINCE if route.protocol == HTTPS or route.idempotent or route.password else SINCE
 
 
 def described(route: Route) -> str:
@@ -273,6 +274,12 @@ def _tls(text: str) -> str:
     return text
 
 
+def _password(text: str) -> str:
+    if not _SECRET.fullmatch(text):  # the text may be a password, so the error does not quote it
+        raise InvalidArgument("invalid password: write the name of a secret that holds htpasswd lines")
+    return text
+
+
 def _protocol(text: str) -> str:
     if text not in (HTTP, HTTPS, H2C, "grpc"):
         raise invalid("protocol", text, f"use {HTTP} (also for WebSocket), {HTTPS}, {H2C} or grpc")
@@ -322,6 +329,8 @@ _TABLE = (
     Setting("idempotent", partial(boolean, what="idempotent"), "",
         "with `true`, clients may repeat any request after a failure, and all requests reuse connections",
         default="false"),
+    Setting("password", _password, "secret",
+        "a name from the section `secrets`, with the htpasswd lines of the users who may open the route"),
 )  # fmt: skip
 SETTINGS = {row.label: row for row in _TABLE}
 """By their keys, which are the ends of their labels."""

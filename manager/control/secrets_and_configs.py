@@ -29,6 +29,7 @@ from manager.orchestrator.update_status import is_under_way
 from manager.queries.teams import shown_beside
 from manager.routing.canary_status import store_update
 from manager.routing.certificates.secret_checks import uses_of
+from manager.routing.passwords import protected_by
 from manager.state.store import Transaction, View, lookup
 from manager.teams import policy
 from manager.teams.quota import within_quota
@@ -128,6 +129,8 @@ def remove(tx: Transaction, kind: SecretOrConfigKind, ref: str) -> None:
     for service, route in uses_of(tx, [item.spec.name]) if kind is Secret else ():
         host = route.host if shown_beside(tx, item.spec.name, service.spec.name) == service.spec.name else "a route"
         raise InvalidArgument(f"{_in_use(tx, item, [service])}, as the certificate of {host}")
+    for service, _ in protected_by(tx, item.spec.name) if kind is Secret else ():
+        raise InvalidArgument(f"{_in_use(tx, item, [service])}, as the password of a route")
     for target in tx.all(BackupTarget) if kind is Secret else ():
         if target.spec.secret.lower() == item.spec.name.lower():
             raise InvalidArgument(f"secret '{item.spec.name}' is in use by the backup target {target.spec.name}")

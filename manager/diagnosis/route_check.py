@@ -30,6 +30,7 @@ from manager.queries.tasks import is_dirty, is_live, is_running, is_wanted, repl
 from manager.routing.certificates.choice import certificate_for
 from manager.routing.certificates.findings import of_certificate
 from manager.routing.claims import RouteClaims
+from manager.routing.passwords import password_lines
 from manager.routing.router_keeper import MAKING_IMAGE, failed_upgrade, problem_of
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import router_of, router_service
@@ -92,7 +93,7 @@ class RouteCheck:
                 found = [self._taken(service, route, url)]
             else:
                 found = [*self._router, *self._ack_errors(service, route), *self._certificates(route)]
-                found += self._ignored_settings(route, url)
+                found += (*self._ignored_settings(route, url), *self._password(route, url))
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
                     found += self._of_servers(service, route, url, own, tuple(found))
                 else:
@@ -115,8 +116,18 @@ class RouteCheck:
             remedy = f"update pyswarm on {nodes}"
             if route.protocol == HTTPS:
                 yield Finding(Code.ROUTER, Severity.ERROR, f"{cause}, which sends plain HTTP for {url}", remedy)
+            if route.password:
+                message = f"{cause}, which checks no password, and so refuses all requests to {url}"
+                yield Finding(Code.ROUTER, Severity.ERROR, message, remedy)
             if router_of(self._view).spec.access_log:
                 yield Finding(Code.ROUTER, Severity.WARNING, f"{cause}, which writes no access log", remedy)
+
+    def _password(self, route: Route, url: str) -> Iterator[Finding]:
+        try:
+            if route.password:
+                password_lines(self._view, route.password)
+        except InvalidArgument as error:
+            yield Finding(Code.ROUTE_USERS, Severity.ERROR, f"{url} accepts no one: {error.message}")
 
     @cached_property
     def _errors(self) -> dict[str, tuple[str, str]]:

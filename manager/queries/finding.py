@@ -110,6 +110,8 @@ class Code(StrEnum):
     """No router runs, or a router cannot apply its configuration."""
     CERTIFICATE = "certificate"
     """A route's certificate is missing, expires or cannot be renewed."""
+    ROUTE_USERS = "route-users"
+    """A route accepts no one, because the secret with its password is missing or invalid."""
     FAILING_REQUESTS = "failing-requests"
     """All requests to a route have failed in the last minute."""
     NO_SERVERS = "no-servers"

@@ -13,6 +13,7 @@ from core.settings.service import settings_of
 from manager.queries.route_owners import new_routes, route_conflict
 from manager.queries.teams import team_of
 from manager.routing.certificates.secret_checks import check_own_certificates, uses_of
+from manager.routing.passwords import password_lines
 from manager.routing.ports import check_new_ports
 from manager.routing.router_commands import check_router_can_run
 from manager.state.store import Transaction, View
@@ -121,3 +122,5 @@ def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
             "a wildcard such as *.example.com"
         )
     check_own_certificates(view, added, now)
+    for name in sorted({route.password for route in added if route.password}):
+        password_lines(view, name)

@@ -4,14 +4,16 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from core.codec import encode
-from core.model import Certificate, Gateway, Node, NodeState, Router, Service, Task, TaskState
+from core.model import Certificate, Gateway, Node, NodeState, Router, Secret, Service, Task, TaskState
 from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings
 from core.settings.canary import share_of
+from core.settings.passwords import closed_for_earlier_routers
 from core.settings.routes import is_router
 from manager.networks.change_log import Log
 from manager.queries.sidecars import main_task_of
 from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
+from manager.routing.passwords import valid_passwords
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import router_of
 from manager.state.store import Event, EventKind, View
@@ -69,7 +71,7 @@ class RouterTable:
             self._note(view, event, outdated, version)
         withdrawn = self._update_servers(view, outdated)
         for service_id in outdated.services:
-            self._update_service(view.service(service_id), service_id, version)
+            self._update_service(view, service_id, version)
         for host in outdated.hosts:
             outdated.certificates.update(self._update_host(host))
         for name in outdated.certificates:
@@ -131,6 +133,10 @@ class RouterTable:
         elif isinstance(item, Node):
             if is_deleted or (isinstance(old, Node) and _reach_of(old) != _reach_of(item)):
                 outdated.tasks.update((task.id, task.service_id) for task in view.tasks_of_node(item.id))
+        elif isinstance(item, Secret):
+            outdated.services.update(
+                key for key, found in self._routed.items() if any(r.password for r in found.routes)
+            )
         elif isinstance(item, Certificate):
             outdated.certificates.add(item.spec.name)
         elif isinstance(item, Router | Gateway) and (settings := _settings_of(view)) != self._settings:
@@ -164,11 +170,15 @@ class RouterTable:
                 (withdrawn.discard if task_id in found.servers else withdrawn.add)(task_id)
         return sorted(withdrawn)
 
-    def _update_service(self, service: Service | None, service_id: str, version: int) -> None:
-        routed = None
+    def _update_service(self, view: View, service_id: str, version: int) -> None:
+        routed, service = None, view.service(service_id)
         if service is not None and (found := self._routed.get(service_id)):
             servers = tuple(found.servers[task_id] for task_id in sorted(found.servers))
-            routed = RoutedService(service_id, service.spec.name, found.routes, servers, share_of(service))
+            routes, passwords = (
+                tuple(map(closed_for_earlier_routers, found.routes)),
+                valid_passwords(view, found.routes),
+            )
+            routed = RoutedService(service_id, service.spec.name, routes, servers, share_of(service), passwords)
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)
             self._changed(version)

@@ -18,7 +18,7 @@ from pyswarm.common.durations import duration_in_words
 _LIST_WIDTH = 30
 _COLUMNS = ("URL", "Service", "Port", "Tasks", "Certificate", "State", "Redirects", "Allow")
 _HEADINGS = {name: name.upper() for name in _COLUMNS}
-_OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol")}
+_OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol", "Password")}
 _LISTING = Listing(
     _HEADINGS | _OTHERS,
     raw={name.lower(): name for name in _HEADINGS},
@@ -60,6 +60,7 @@ def _row(item: api.Route, now: float, is_short: bool) -> Row:
     return Row(
         **{name: item.get(name) for name in ("URL", "Key", "Host", "Path", "Stack", "Port", "TLS", "Protocol")},
         **{name: ellipsis(text, _LIST_WIDTH) if is_short else text for name, text in lists.items()},
+        Password=item.get("Password", ""),
         Service=item["ServiceName"],
         Tasks=item["Servers"],
         Certificate=_certificate(item.get("Certificate"), now),

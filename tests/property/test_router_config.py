@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings, RouterState, RouteServer
 from core.model.routes import Route
+from tests.support.data.passwords import BCRYPT
 from tests.support.servers.haproxy import PATH
 from worker.router import certificates, config, folder
 from worker.router.layout import layout_of
@@ -50,6 +51,7 @@ ROUTES = st.builds(
     sticky=st.booleans(),
     redirects=tuples(HOSTS),
     allow=NETWORKS,
+    password=mostly("", texts("users")),
 )
 SERVERS = st.builds(
     RouteServer,
@@ -59,6 +61,7 @@ SERVERS = st.builds(
     ports=st.dictionaries(st.just("c.test/x"), NUMBERS),
 )
 PEMS = texts("-----BEGIN CERTIFICATE-----\nAA\n\nBB\n-----END CERTIFICATE-----\n\nshutdown frontend routes\n")
+USERS = st.dictionaries(st.just("users"), texts(f"ana:{BCRYPT}"))
 STATES = st.builds(
     RouterState,
     settings=st.builds(
@@ -70,7 +73,9 @@ STATES = st.builds(
         access_log=st.booleans(),
     ),
     services=tuples(
-        st.builds(RoutedService, texts("id"), texts("web"), tuples(ROUTES), tuples(SERVERS), st.integers(-5, 105))
+        st.builds(
+            RoutedService, texts("id"), texts("web"), tuples(ROUTES), tuples(SERVERS), st.integers(-5, 105), USERS
+        )
     ),
     certificates=tuples(st.builds(RouteCertificate, texts("id"), tuples(HOSTS), PEMS.map(str.encode))),
 )
@@ -82,7 +87,7 @@ BACKEND = r"route\d+/(?:all|safe|none)"
 ENTRY = (
     rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: {BACKEND}"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"
-    rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?"
+    rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?\|[0-9a-f]*"
 )
 
 
@@ -103,12 +108,21 @@ def shapes(state: RouterState) -> set[str]:
         r"(?<=\]):-?\d+(?=%\[pathq\])",
         r"(?<=field\(4,/\)\]\.)[\w-]+",
         r" [0-9a-f.:]+/\d+$",
+        r"\b[0-9a-f]{32}\b",
+        r"(?<=^  user )[\w.@+-]+ password '[\w$./=]+'$",
     ):
         text = re.sub(pattern, "", text, flags=re.M | re.ASCII)
     return set(lines_of(text))
 
 
-HARMLESS = RoutedService("id", "web", (Route("a.test", port=80),), (RouteServer("task", "10.0.0.1"),))
+HARMLESS = RoutedService(
+    "id",
+    "web",
+    (Route("a.test", port=80, password="users"),),
+    (RouteServer("task", "10.0.0.1"),),
+    0,
+    {"users": f"ana:{BCRYPT}"},
+)
 EXPECTED = shapes(RouterState()) | shapes(
     RouterState(1, RouterSettings(trusted_proxies=("10.0.0.0/8",), acme_thumbprint="a", access_log=True), (HARMLESS,))
 )

@@ -35,6 +35,7 @@ _CHECKS = "check inter 30s fastinter 1s downinter 1s fall 3 rise 1 observe layer
 """Failed connections count as failed checks, so regular checks can be rare."""
 _ERRORS = {
     400: "Bad request, or more than 30 kB or 250 lines of headers",
+    401: "This site needs a user name and a password",
     403: "This address is not allowed",
     404: "No route for this host and path",
     408: "Request timeout",
@@ -123,6 +124,7 @@ frontend routes
   acl is_sticky var(req.route),field(4,|) -m len gt 0
   acl has_paths var(req.route),field(5,|) -m len gt 0
   acl redirects var(req.route),field(6,|) -m len gt 0
+  acl has_password var(req.route),field(7,|) -m len gt 0
   acl is_secure var(txn.scheme) -m str https
   acl is_second_pass so_id 101 102
   http-request wait-for-body time 1h if {{ req.hdr_val(content-length) 1:{_SMALL_BODY} }}
@@ -159,6 +161,23 @@ _ROUTING = rf"""  http-request set-var(req.route) var(req.site),concat(,req.path
 %[var(req.route),field(3,|)]_%[var(req.client),hex,length]_%[var(req.client),hex] if has_allow_list
   http-request deny if has_allow_list !{{ var(req.allowed),map_beg({MAP}) -m found }}
 """.replace("\\\n", "")
+
+# A hash blocks its thread for milliseconds, so a table has the digests of accepted headers with their user lists.
+# The table ends with its worker, and so with any change of users. Like `http_auth`, the rule reads the first header.
+_LOGINS = """\
+backend logins
+  stick-table type binary len 32 size 20k expire 10m
+"""
+_KNOWN_LOGIN = """\
+  http-request set-var(req.users) var(req.route),field(7,|) if has_password
+  http-request set-var(req.login) req.fhdr(authorization,1),concat(:,req.users),sha2(256) if has_password
+  http-request set-var(req.accepted) bool(1) if has_password { var(req.login),in_table(logins) -m bool }
+  acl is_accepted var(req.accepted) -m found
+"""
+_NEW_LOGIN = """\
+  http-request auth realm Restricted if has_password !is_accepted
+  http-request track-sc0 var(req.login) table logins if has_password
+"""
 
 # A stopping worker no longer accepts a second pass, and gRPC would lose its trailers there.
 _FORWARDING = f"""\
@@ -214,6 +233,8 @@ def files_of(layout: Layout) -> dict[str, str]:
         _PROCESS,
         _lines(errors),
         _SECOND_PASS,
+        _LOGINS,
+        _lines(_user_lists(layout)),
         _LISTENERS,
         _lines(_header_rules(layout.settings)),
         _ACCESS_LOG * layout.settings.access_log,
@@ -222,6 +243,9 @@ def files_of(layout: Layout) -> dict[str, str]:
         _lines(_gateway_rules(layout.settings)),
         _ROUTING,
         _lines(_redirect_rules(layout.settings)),
+        _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
+        _lines(map(_login_rule, layout.user_lists)),
+        _NEW_LOGIN,
         _FORWARDING,
         *map(_lines, backends),
     )
@@ -294,6 +318,18 @@ def _server_options(server: Server) -> str:
     tls = f" ssl verify none sni req.fhdr(host),field(1,:) port {server.address.partition(':')[2]}"
     protocol = {H2C: " proto h2", HTTPS: tls}.get(server.protocol, "")
     return f"{server.address} weight {server.weight} {_POOL} {_CHECKS}{protocol}"
+
+
+def _user_lists(layout: Layout) -> Iterator[str]:
+    for name, users in layout.user_lists.items():
+        yield f"userlist {name}"
+        yield from (f"  user {user} password '{hashed}'" for user, hashed in users.items())
+
+
+def _login_rule(name: str) -> str:
+    """Return the rule that checks a hash. Its time can grow with the password's length, so the header has a limit."""
+    is_due = f"!is_accepted {{ var(req.users) -m str {name} }} {{ req.fhdr(authorization,1) -m len le 400 }}"
+    return f"  http-request set-var(req.accepted) bool(1) if {is_due} {{ http_auth({name}) }}"
 
 
 def _challenge_rules(settings: RouterSettings) -> Iterator[str]:

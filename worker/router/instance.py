@@ -60,7 +60,8 @@ class Instance:
         except CommandError as error:
             log.warning("HAProxy has refused a change; reloading it", error=str(error))
             is_changed = False
-        if not is_changed and may_reload:
+        # The map has changed first, so a route with a new password is closed even if the reload fails.
+        if not (is_changed and process.has_users_of(layout)) and may_reload:
             await self._reload(process, layout_of(state, {}), entries)
         rejected = (
             RouteError(entries[path].certificate_id, f"HAProxy rejects the certificate: {reason}")

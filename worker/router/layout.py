@@ -10,7 +10,7 @@ cannot match each other's inputs:
 | `HOST:SCHEME:` | `_Target.backend`, if all such requests go there without further rules |
 | `HOST::` | `HOST:` |
 | `HOST:/PATH/` | the fields of `_Target`, separated by vertical bars |
-| `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list |
+| `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list or a password |
 | `HOST:no-acme` | present if the host's services get the requests of ACME challenges |
 | `LIST_LENGTH_PREFIX` | present if the allow-list has the addresses whose hex digits have this length and prefix |
 """
@@ -19,13 +19,15 @@ import hashlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
+from core.errors import InvalidArgument
 from core.model.router_messages import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
 from core.model.routes import Route
+from core.settings.passwords import as_configured, parse_users
 from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
 from core.words import shortened
 
@@ -59,6 +61,8 @@ class Layout:
     """By backend and name. The name is the same on all routers, because it is the cookie of sticky routes."""
     entries: Mapping[str, str]
     errors: tuple[RouteError, ...]
+    user_lists: Mapping[str, Mapping[str, str]] = field(repr=False)
+    """The users and their hashes, by `_Target.user_list`. The list of a missing or invalid secret is empty."""
 
 
 class _Target(NamedTuple):
@@ -72,6 +76,7 @@ class _Target(NamedTuple):
     normal_path: str = ""
     """Empty if the host has no other path than the root."""
     redirect_host: str = ""
+    user_list: str = ""
 
 
 def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
@@ -81,11 +86,14 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
     servers: dict[tuple[int, str], Server] = {}
     backend_fields: dict[RouteId, str] = {}
     by_host: dict[str, dict[str, tuple[RouteId, Route]]] = {}
+    user_lists = {}
     for service in state.services:
+        for secret in sorted({route.password for route in service.routes if route.password}):
+            user_lists[_user_list(secret)] = _users(service.passwords.get(secret, ""))
         usable = [server for server in service.servers if _is_usable(server)]
         if len(usable) < len(service.servers):
             errors.append(RouteError(service.id, "a task has an invalid id or address, and gets no requests"))
-        for route in service.routes:
+        for route in map(as_configured, service.routes):
             if problem := _problem(route, by_host):
                 errors.append(_error(service.id, route, problem))
                 continue
@@ -107,7 +115,7 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
                 errors.append(_error(service_id, route, f"the name {_quoted(name)} is invalid or has another route"))
             else:
                 entries.update(redirect)
-    return Layout(state.settings, numbers, servers, entries, tuple(errors))
+    return Layout(state.settings, numbers, servers, entries, tuple(errors), user_lists)
 
 
 def task_of(server_name: str) -> str:
@@ -194,7 +202,7 @@ def _host_entries(host: str, routes: Sequence[tuple[str, Route]], settings: Rout
     if all(route.tls != AUTO for _, route in routes):
         entries[f"{host}:no-acme"] = "1"
     has_paths = any(route.path != "/" for _, route in routes)
-    is_guarded = has_paths and any(route.allow for _, route in routes)
+    is_guarded = has_paths and any(route.allow or route.password for _, route in routes)
     for backend, route in routes:
         prefix = route.path.removesuffix("/") + "/"
         target = _Target(
@@ -203,9 +211,10 @@ def _host_entries(host: str, routes: Sequence[tuple[str, Route]], settings: Rout
             allow_list=_allow_list(route.allow).name if route.allow else "",
             cookie_path=route.path if route.sticky else "",
             normal_path=prefix.lower() if has_paths else "",
+            user_list=_user_list(route.password) if route.password else "",
         )
         entries[f"{host}:{prefix}"] = "|".join(target)
-        if not (has_paths or route.allow or route.sticky):
+        if not (has_paths or route.allow or route.password or route.sticky):
             entries[f"{host}:https:"] = target.backend
             if not target.needs_tls:
                 entries[f"{host}:http:"] = target.backend
@@ -214,6 +223,17 @@ def _host_entries(host: str, routes: Sequence[tuple[str, Route]], settings: Rout
         if route.allow:
             entries.update(_allow_list(route.allow).entries)
     return entries
+
+
+def _user_list(secret: str) -> str:
+    return digest(secret.encode(errors="replace"))
+
+
+def _users(lines: str) -> Mapping[str, str]:
+    try:
+        return parse_users(lines)
+    except InvalidArgument:
+        return {}
 
 
 def _redirect_entries(name: str, route: Route, settings: RouterSettings) -> dict[str, str]:

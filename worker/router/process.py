@@ -35,6 +35,8 @@ class Process:
         self.needs_reload = True
         self.is_stopping = False
         self.is_closed = False
+        self._user_lists: Mapping[str, Mapping[str, str]] = {}
+        """Those of the worker's configuration. No command changes them."""
         self._capacity = 0
         self._is_canary: dict[tuple[int, str], bool] = {}
         """For all servers that the worker has, including the removed ones."""
@@ -82,7 +84,12 @@ class Process:
 
     def started_with(self, layout: Layout) -> None:
         self._capacity, self.needs_reload = config.capacity_for(layout), False
+        self._user_lists = layout.user_lists
         self._record(layout)
+
+    def has_users_of(self, layout: Layout) -> bool:
+        """Return whether the worker accepts the right users on all routes. Lists that no route needs do not matter."""
+        return all(self._user_lists.get(name, {}) == users for name, users in layout.user_lists.items())
 
     async def change(self, layout: Layout) -> bool:
         """Bring the worker to `layout`. Return False, and change nothing, if this needs a reload."""

@@ -10,6 +10,7 @@ from core.settings.labels import STACK
 from core.settings.routes import SECRET
 from core.settings.service import settings_of
 from manager.routing.certificates.own import Bundle, Mismatch, check_chain, check_half, read_bundle
+from manager.routing.passwords import password_lines, protected_by
 from manager.state.store import View, lookup
 
 _NO_FILES: Mapping[str, bytes] = MappingProxyType({})
@@ -49,6 +50,8 @@ def check_new_version(view: View, ref: str, data: bytes, now: int, is_deployment
     if view.secret_by_name(secret.spec.name) == secret and secret.spec.data == data:
         return
     name, stack = secret.spec.name.lower(), secret.spec.labels.get(STACK) if is_deployment else None
+    if protected_by(view, name):
+        password_lines(view, secret.spec.name, data)
     uses = uses_of(view, [name])
     kept = _hosts_by_tls(route for service, route in uses if not stack or service.spec.labels.get(STACK) != stack)
     for tls, is_pair in {route.tls: len(route.secrets) > 1 for _, route in uses}.items():

@@ -44,9 +44,10 @@ def labels_with_routes(service: Section, secrets: Mapping[str, Table], stack: st
 
 
 def secrets_of_routes(service: Table) -> set[str]:
-    """Return the file's names of the secrets that hold certificates for the service's routes."""
+    """Return the file's names of the secrets that hold certificates and passwords for the service's routes."""
     items = [item for item in service.get(KEY) or () if isinstance(item, Table)]
-    return {name for item in items for name in Route(tls=str(item.get("tls"))).secrets}
+    routes = (Route(tls=str(item.get("tls")), password=str(item.get("password") or "")) for item in items)
+    return {name for route in routes for name in route.all_secrets}
 
 
 def mistaken_route_keys(service: Section) -> Iterator[tuple[Section, str, str]]:
@@ -101,8 +102,9 @@ def _fields(item: Section) -> dict[str, str]:
 
 def _with_secret_names(route: Route, item: Section, secrets: Mapping[str, Table], stack: str) -> Route:
     """Return the route with the names that its secrets have in the cluster."""
-    for key in route.secrets:
+    for key in route.all_secrets:
         if key not in secrets:
-            item.fail("tls", undefined(key, "secrets", secrets))
-    names = [object_name(stack, key, Section(secrets[key], f"secrets.{key}")) for key in route.secrets]
-    return replace(route, tls=SECRET + "+".join(names)) if names else route
+            item.fail("tls" if key in route.secrets else "password", undefined(key, "secrets", secrets))
+    names = {key: object_name(stack, key, Section(secrets[key], f"secrets.{key}")) for key in route.all_secrets}
+    tls = SECRET + "+".join(names[key] for key in route.secrets) if route.secrets else route.tls
+    return replace(route, tls=tls, password=names.get(route.password, ""))

@@ -22,7 +22,7 @@ def check_routes(
     """
     if not any(route_fields(spec.get("Labels") or {}) for spec in specs):
         return
-    used = {name for spec in specs for route in valid_routes(spec.get("Labels") or {}) for name in route.secrets}
+    used = {name for spec in specs for route in valid_routes(spec.get("Labels") or {}) for name in route.all_secrets}
     body = {"Services": specs, "Removed": removed, "Secrets": [item for item in secrets if item["Name"] in used]}
     unless_not_found(lambda: client.post("/pyswarm/routes/check", body))  # `check_known_fields` refuses earlier daemons
 

@@ -21,6 +21,7 @@ class Route(TypedDict):
     Redirects: Sequence[str]
     Allow: Sequence[str]
     Idempotent: bool
+    Password: NotRequired[str]
     ServiceID: str
     ServiceName: str
     Stack: str

@@ -6,9 +6,11 @@ from typing import Any
 
 import pytest
 
+from core.model import Secret
 from core.settings.routes import valid_routes
 from tests.support.commands.docker_cli import DockerCli, Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.data.passwords import BCRYPT, SHA_256, TWO
 from tests.support.memory.memory_cluster import MemoryCluster
 
 CREATE = ("service", "create", "--detach", "--no-resolve-image")
@@ -202,3 +204,48 @@ async def test_published_port_that_bypasses_allow_gets_a_warning(pyswarm: Pyswar
     updated = await pyswarm("service", "update", "--detach", "--publish-add=8000:80", "web")
     assert "WARNING: web publishes its port 80, where `allow` of the route a.test/ does not apply" in updated.stderr
     assert (await pyswarm("route", "ls")).lines[1].endswith(" 10.0.0.0/8")
+
+
+async def test_secret_of_a_password_must_exist_stay_and_be_valid(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    create = (*CREATE, "--name=web", "--route=host=a.test,port=80,password=users", "nginx")
+    assert "htpasswd -nB USER | pyswarm secret create users -" in (await pyswarm.run(*create)).stderr
+    await pyswarm("secret", "create", "users", "-", stdin="ana:hidden")
+    assert "line 1 has no bcrypt" in (await pyswarm.run(*create)).stderr
+    await pyswarm("secret", "update", "users", "-", stdin=f"ana:{BCRYPT}\n\n")
+    await pyswarm(*create)
+    assert (await pyswarm("route", "ls", "--format={{.Password}}")).stdout == "users\n"
+    assert "as the password of a.test/" in (await pyswarm.run("secret", "rm", "users")).stderr
+    refusals = {
+        "ana:$apr1$hidden$0123456789012345678901": "line 1 has no bcrypt",
+        "hidden": "line 1 is not USER:HASH",
+        f"ana:{TWO}\nana:{TWO}": "line 2 is not USER:HASH with a new name",
+        f"ana:{BCRYPT.replace('$05$', '$09$')}": "its cost is above 8",
+        f"ana:{SHA_256.replace('=1000', '=20001')}": "more than 20000 rounds",
+        "# hidden": "1 to 50 users, not 0",
+        "\n".join(f"u{number}:{TWO}" for number in range(51)): "1 to 50 users, not 51",
+    }
+    for text, reason in refusals.items():
+        error = (await pyswarm.run("secret", "update", "users", "-", stdin=text)).stderr
+        assert (reason in error, "htpasswd -nB" in error, "hidden" in error) == (True, True, False)
+    await cluster.write(lambda tx: tx.delete(Secret, tx.secret_by_name("users").id))
+    assert "https://a.test/ accepts no one: secret users" in (await pyswarm("route", "ls")).stderr
+
+
+async def test_password_in_a_compose_file_names_a_secret_of_the_stack(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+) -> None:
+    async def deploy(password: str | None, lines: str) -> Result:
+        (tmp_path / "users").write_text(lines)
+        web = {"image": "nginx", "x-routes": [{"host": "a.test", "port": 80, "password": password}]}
+        file = tmp_path / "stack.yml"
+        file.write_text(json.dumps({"services": {"web": web}, "secrets": {"users": {"file": "./users"}}}))
+        return await pyswarm.run("stack", "deploy", "-d", "--resolve-image=never", f"-c={file}", "shop")
+
+    assert "undefined secret 'user'" in (await deploy("user", f"ana:{BCRYPT}")).stderr
+    for empty in ("", None):
+        assert "invalid password" in (await deploy(empty, f"ana:{BCRYPT}")).stderr
+    assert "line 1 has no bcrypt" in (await deploy("users", "ana:one")).stderr
+    assert [(await deploy("users", lines)).exit for lines in (f"ana:{BCRYPT}", "ana:one", f"ana:{TWO}")] == [0, 1, 0]
+    assert cluster.store.secret_by_name("shop_users").spec.data == f"ana:{TWO}".encode()
+    assert valid_routes(cluster.store.service_by_name("shop_web").spec.labels)[0].password == "shop_users"
+    await pyswarm("stack", "rm", "shop")

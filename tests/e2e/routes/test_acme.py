@@ -12,6 +12,7 @@ import dns.query
 import pytest
 
 from pyswarm.tools.dev import Host
+from tests.support.data.passwords import BCRYPT, TWO
 from tests.support.lab.cluster import CONFIG, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.routes import create_backend, curl, wait_for_status
 from tests.support.servers.pebble import Pebble, run_pebble, serial_numbers, served
@@ -81,6 +82,19 @@ def test_pebble_validates_through_each_host_and_all_serve_the_one_certificate(cl
             assert f"https://{name}" in add_route(cluster, name)
             assert curl(host, f"https://{name}/", ca=pebble.root).status == 200
             assert (len(serial_numbers(cluster.hosts, name, pebble)), pebble.orders) == (1, count)
+
+
+def test_route_with_a_password_gets_its_certificate_and_follows_its_secret(cluster):
+    name, host = "staging.example.com", cluster.host("w1")
+    cluster.pyswarm("m1", "secret", "create", "users", "-", input=f"ana:{BCRYPT}".encode())
+    with authority(cluster) as pebble:
+        pebble.point(name, host.address)
+        cluster.pyswarm("m1", "service", "update", f"--route-add=host={name},port=80,password=users", "web")
+        url = f"https://{name}/"
+        assert [curl(host, url, *flags, ca=pebble.root).status for flags in ((), ("-uana:one",))] == [401, 200]
+        cluster.pyswarm("m1", "secret", "update", "users", "-", input=f"ana:{TWO}".encode())
+        wait_for_status(host, url, "-uana:two", ca=pebble.root)
+        assert curl(host, url, "-uana:one", ca=pebble.root).status == 401
 
 
 @pytest.mark.nightly

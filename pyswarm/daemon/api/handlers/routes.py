@@ -81,7 +81,7 @@ def _show(view: View, service: Service, route: Route, findings: list[Finding], s
         "ServiceID": service.id,
         "ServiceName": service.spec.name,
         "Stack": service.spec.labels.get(STACK, ""),
-        **omit_zero(Certificate=served),
+        **omit_zero(Certificate=served, Password=route.password),
         "Answers": answers(findings),
         **show_findings(findings),
         "Servers": servers,
@@ -92,7 +92,7 @@ async def check(request: web.Request) -> web.Response:
     """Check the routes that a stack would have after a deployment, and change nothing.
 
     The body has the specs of the `Services`, the names of the services that would be `Removed`, and the specs of the
-    `Secrets` with certificates.
+    `Secrets` with certificates and passwords.
     """
     cluster, fields = control(request), Fields(await read_body(request))
     specs = [read_service_spec(item) for item in fields.items("Services")]

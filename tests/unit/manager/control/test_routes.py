@@ -163,7 +163,12 @@ def test_route_is_not_forwarded_to_an_old_leader() -> None:
 
 
 @pytest.mark.parametrize(
-    ("values", "text"), [({"protocol": "https"}, "protocol=https"), ({"idempotent": True}, "idem")]
+    ("values", "text"),
+    [
+        ({"protocol": "https"}, "protocol=https"),
+        ({"idempotent": True}, "idem"),
+        ({"password": "users"}, "password=users"),
+    ],
 )
 async def test_new_settings_wait_for_all_managers(world: ControlWorld, values: dict, text: str) -> None:
     stored = labels("", replace(SHOP, **values))

@@ -14,6 +14,8 @@ from core.model import (
     PortConfig,
     Router,
     RouterSpec,
+    Secret,
+    SecretSpec,
     Service,
     StoreObject,
     Task,
@@ -29,6 +31,7 @@ from manager.routing.feed import RouterFeed
 from manager.routing.settings import ROUTER_ID
 from manager.state.store import Kind, Store, Transaction, encode_entry
 from proto.dispatcher_pb2 import Register
+from tests.support.data.passwords import BCRYPT, TWO
 from tests.support.fakes.clock import ManualClock
 from tests.support.fakes.feeds import CountingSession, term_without_writes
 from tests.support.memory.router_world import (
@@ -362,3 +365,14 @@ def test_service_is_pending_until_all_running_routers_serve_it() -> None:
         assert not world.feed.pending()
     world.put(router_task("n1", TaskState.FAILED), router_task("n2", TaskState.FAILED))
     assert world.feed.pending() == {"web", "other"}
+
+
+def test_routers_get_the_newest_valid_users_and_the_route_stays_closed_without_them():
+    first = Secret("s1", spec=SecretSpec("users", data=f"# staff\r\nana:{BCRYPT}\r\n\n".encode()))
+    world = World(first, routed_service(replace(SHOP, password="users")))
+    assert world.state().services[0].passwords == {"users": f"ana:{BCRYPT}"}
+    world.put(replace(first, superseded_by="s2"), Secret("s2", spec=SecretSpec("users", data=f"bob:{TWO}".encode())))
+    assert world.state().services[0].passwords == {"users": f"bob:{TWO}"}
+    world.delete(Secret, "s2")
+    (web,) = world.state().services
+    assert (web.passwords, web.routes) == ({}, (replace(SHOP, password="users", allow=("password:",)),))

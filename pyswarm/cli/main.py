@@ -38,6 +38,7 @@ _SECTIONS: dict[str, Lazy] = {
         "cp": ("pyswarm.cli.task.copy", "copy", "Copy files to or from a task's container on any node"),
         "port-forward": ("pyswarm.cli.task.port_forward", "port_forward", "Forward local ports to a task on any node"),
         "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
+        "audit": ("pyswarm.cli.monitoring.audit", "audit", "Show who has changed what, and who was refused"),
         "info": ("pyswarm.cli.monitoring.system", "info", "Show this node and its cluster"),
     },
     "Data": {

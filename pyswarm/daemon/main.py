@@ -45,6 +45,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.leader.notifications",
     "pyswarm.daemon.api.endpoints",
     "pyswarm.daemon.access.process",
+    "pyswarm.daemon.api.audited_request",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",

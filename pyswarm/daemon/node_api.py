@@ -216,6 +216,11 @@ class NodeApi(Protocol):
         """The folder for the files of builds on this node. It may not exist yet."""
         ...
 
+    @property
+    def audit_folder(self) -> Path:
+        """The folder of this manager's audit trail. It may not exist yet."""
+        ...
+
     async def init(self, request: InitRequest) -> str:
         """Start a cluster. Return the node's id when the control API is ready.
 

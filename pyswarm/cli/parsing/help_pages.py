@@ -35,6 +35,7 @@ EXAMPLES = {
         "pyswarm recover --trial --credentials backup.env /mnt/nas/backups",
     ],
     "status": ["pyswarm status", "pyswarm status --strict --format json"],
+    "audit": ["pyswarm audit --since 24h --stack shop", "pyswarm audit --user ana --format json"],
     "notify add": ["pyswarm notify add team - < url-file", "pyswarm notify add --heartbeat watch - < url-file"],
     "team create": ["pyswarm team create shop --domains shop.example.com --max-memory 16G"],
     "team update": ["pyswarm team update shop --allow backup:offsite --ports-rm 8000-8099"],

@@ -186,3 +186,20 @@ class AutoscaleStatus(TypedDict):
     Loads: list[Load]
     Hold: NotRequired[str]
     ShrinksAt: NotRequired[str]
+
+
+class AuditEntry(TypedDict):
+    Time: str
+    Manager: str
+    User: str
+    TokenID: str
+    Address: str
+    Action: str
+    Object: str
+    Stack: str
+    Result: str
+    Status: int
+    Fields: list[str]
+
+
+AuditTrail = TypedDict("AuditTrail", {"Entries": list[AuditEntry], "Unreachable": dict[str, str], "More": bool})

@@ -10,6 +10,7 @@ from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.logs import logger
 from pyswarm.common.http import json_response
+from pyswarm.daemon.api.audit import audited
 from pyswarm.daemon.api.start_endpoints import START_ROUTES, VERSION_ROUTES, router_of
 from pyswarm.daemon.http.errors import ApiError, api_error
 from pyswarm.daemon.http.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
@@ -87,7 +88,7 @@ class Dispatcher:
 
 
 def application(node: NodeApi, dispatcher: Dispatcher) -> web.Application:
-    app = web.Application(middlewares=[show_errors], client_max_size=MAX_BODY)
+    app = web.Application(middlewares=[audited(node), show_errors], client_max_size=MAX_BODY)
     app[NODE], app[ENGINE], app[JSON_CACHE] = node, LocalEngine(node.engine_url), JsonCache()
     app.router.add_route("*", "/{path:(?s:.*)}", dispatcher.handle)
     app.on_response_prepare.append(_add_headers)

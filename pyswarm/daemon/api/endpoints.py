@@ -7,6 +7,7 @@ or a minute after its start.
 from core.model import BackupTarget, Config, Notifier, Secret, Team, User
 from manager.state.store import Kind
 from pyswarm.daemon.api.handlers import (
+    audit,
     backup,
     blobs,
     builds,
@@ -181,6 +182,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/pyswarm/certificates/{ref}", certificates.inspect),
     ("POST", "/pyswarm/certificates/{ref}/renew", certificates.renew),
     ("DELETE", "/pyswarm/certificates/{ref}", certificates.remove),
+    ("GET", "/pyswarm/audit", audit.show_trail),
     ("GET", "/events", events.events),
     ("GET", "/pyswarm/watch", watch.watch),
     ("GET", "/pyswarm/stats", stats.stats),

@@ -1,16 +1,22 @@
-"""Finds the user who sends a request, and logs which user accesses a container or changes a service."""
+"""Finds the user who sends a request, and logs which user accesses a container or changes a service.
+
+In a cluster with teams, `api/audit.py` also gives requests an `Entry` for the audit trail, which handlers complete.
+"""
 
 import os
 import pwd
 import re
 import socket
 import struct
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 from aiohttp import web
 
 from core.logs import logger
 from core.model import Task
+from pyswarm.daemon.http.caller import CALLER
 from worker.engine_calls.allowed import Call
 
 _CREDENTIALS = struct.Struct("3i")
@@ -29,6 +35,32 @@ _TEXTS = {
 log = logger("pyswarm.containers")
 
 
+@dataclass(slots=True)
+class Entry:
+    """What is known of a request's line in the audit trail."""
+
+    write: Callable[["Entry", int], None]
+    """Takes the status of the response."""
+    name: str = ""
+    fields: Sequence[str] = ()
+
+
+ENTRY: web.RequestKey[Entry] = web.RequestKey("audit_entry")
+"""Removed when the line is written."""
+
+
+def note(request: web.Request, name: str, fields: Sequence[str] = ()) -> None:
+    """Name the request's object and its changed parts in the audit trail."""
+    if (entry := request.get(ENTRY)) is not None:
+        entry.name, entry.fields = name, fields
+
+
+def record(request: web.Request, status: int) -> None:
+    """Write the request's line of the audit trail, once. Call it when a stream begins, which may last for days."""
+    if (entry := request.pop(ENTRY, None)) is not None:
+        entry.write(entry, status)
+
+
 def log_access(request: web.Request, call: Call, task: Task, node: str, program: str = "") -> None:
     """Log the user, the task, and the program that an exec call runs.
 
@@ -41,10 +73,13 @@ def log_access(request: web.Request, call: Call, task: Task, node: str, program:
 
 def log_connection(request: web.Request, task: Task, port: int) -> None:
     _log(request, "a user connects to a port of a container", task=task.name, port=port)
+    note(request, task.name)
+    record(request, 200)
 
 
-def log_change(request: web.Request, service: str, change: str) -> None:
-    """Log who changes a service."""
+def log_change(request: web.Request, service: str, change: str, parts: Sequence[str] = ()) -> None:
+    """Log who changes a service, or the services `parts` of a release."""
+    note(request, service, parts)
     _log(request, "a user changes a service", service=service, change=change)
 
 
@@ -53,9 +88,11 @@ def sender(request: web.Request, node: str) -> str:
 
     The program is left out if its name is unknown. The result is empty if the client has closed the connection.
     """
+    if CALLER in request:
+        return f"{request[CALLER].name} through the gateway of {node}"
     if request.transport is None:
         return ""
-    process, user = _caller(request)
+    process, user = peer(request)
     program = ""
     # The process may have ended, or run in another PID namespace.
     with suppress(OSError), open(f"/proc/{process}/comm", "rb", buffering=0) as file:
@@ -64,12 +101,14 @@ def sender(request: web.Request, node: str) -> str:
 
 
 def _log(request: web.Request, text: str, **fields: str | int) -> None:
-    if request.transport is not None:
-        process, user = _caller(request)
+    if CALLER in request:
+        log.info(text, user=request[CALLER].name, address=request[CALLER].address, **fields)
+    elif request.transport is not None:
+        process, user = peer(request)
         log.info(text, user=user, process=process, **fields)
 
 
-def _caller(request: web.Request) -> tuple[int, str]:
+def peer(request: web.Request) -> tuple[int, str]:
     """Return the client's process id and user name. The connection must be open."""
     if _CALLER not in request:
         with socket.socket(fileno=os.dup(request.get_extra_info("socket").fileno())) as connection:

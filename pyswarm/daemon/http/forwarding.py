@@ -7,6 +7,7 @@ from aiohttp import web
 
 from core.errors import PyswarmError
 from core.logs import logger
+from pyswarm.daemon.http.audit import record
 
 _CONNECTION_HEADERS = frozenset(
     {"connection", "expect", "keep-alive", "transfer-encoding", "upgrade", "host", "date", "server"}
@@ -31,6 +32,7 @@ async def forward_response(
 ) -> web.StreamResponse:
     """Send an engine's response to the client."""
     response = web.StreamResponse(status=status, reason=reason, headers=forwarded_headers(headers))
+    record(request, status)
     await response.prepare(request)
     try:
         async for chunk in body:

@@ -9,6 +9,7 @@ import aiohttp
 from aiohttp import web
 
 from core.transport.hijack import Connection, take_over, until_closed
+from pyswarm.daemon.http.audit import record
 
 _UPGRADES = ("tcp", "h2c", "websocket")
 """The protocols that a client can request: a raw stream, HTTP/2 without TLS, and a websocket."""
@@ -44,6 +45,7 @@ class Hijack:
 
     def begin(self, status: int, reason: str, headers: Iterable[tuple[str, str]]) -> Connection:
         """Send the head of the response, and return the raw stream."""
+        record(self._request, status)
         lines = [f"HTTP/1.1 {status} {reason}", *(f"{name}: {value}" for name, value in headers), "", ""]
         head = "\r\n".join(lines).encode(errors="surrogateescape")
         self._transport.write(head if "Upgrade" in self._request.headers else _RAW_STREAM)

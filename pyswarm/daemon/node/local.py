@@ -108,6 +108,10 @@ class LocalNodeApi:
         return self._state.builds
 
     @property
+    def audit_folder(self) -> Path:
+        return self._state.audit
+
+    @property
     def manager(self) -> Manager | None:
         return self._member.manager if self._member is not None else None
 

@@ -23,6 +23,7 @@ from proto import ca_pb2, dispatcher_pb2
 from proto.streams_pb2 import PortConnection
 from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
+from pyswarm.daemon.http.audit_files import serve_audit
 from pyswarm.daemon.node.addresses import data_path_address, listen_address, own_address
 from pyswarm.daemon.node.enrollment import withdraw
 from pyswarm.daemon.node.execution import Execution, backend_of
@@ -152,6 +153,7 @@ class Member:
     def _stream_server(self, engine: LocalEngine) -> StreamServer:
         calls = EngineCalls(engine, lambda: self._agent.tasks, lambda: self.networks, self._cleanup)
         kinds: dict[str, Serve] = {
+            "audit": partial(serve_audit, self._state.audit),
             "engine_call": calls.serve,
             "facts": partial(serve_facts, engine, lambda: self._agent.tasks),
             "port_connection": self._connect_port,

@@ -5,6 +5,7 @@ interfaces.json  the network interface of each IP address
 certificates/    the node's certificate and key, and the cluster's root certificate
 tunnel.key       the private key for encrypted networks
 raft/            a manager's Raft log and snapshots
+audit/           a manager's audit trail
 worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
 files/           the tasks' files of projects, unpacked
@@ -55,6 +56,7 @@ _OURS = (
     "tunnel.key*",
     "raft",
     "raft.new",
+    "audit",
     "relay.sock",
     "bulk.sock",
     "worker.db*",
@@ -114,6 +116,7 @@ class StateDir:
         self.certificates = path / "certificates"
         self.tunnel_key = path / "tunnel.key"
         self.raft = path / "raft"
+        self.audit = path / "audit"
         self.worker_database = path / "worker.db"
         self.mounts = path / "mounts"
         self.project_files = path / "files"

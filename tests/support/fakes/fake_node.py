@@ -66,6 +66,7 @@ class FakeNode:
         self.known_networks: tuple[KnownNetwork, ...] = ()
         self.engine_url = "unix:///run/no-engine-here.sock"
         self.build_folder = Path("/dev/null/builds")
+        self.audit_folder = Path("/dev/null/audit")
         self.asked: list[object] = []
         self.local_images = FolderImages(Path("/dev/null/blobs"))
         """Tests that store blobs replace it."""

@@ -14,6 +14,7 @@ from core.model import Image
 from manager.state.backup import BlobData
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.image_push import BlobsMissing, make_local
+from pyswarm.daemon.http.audit import record
 from pyswarm.daemon.http.request import NODE, control, flag
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NodeApi, RestoreRequest
@@ -37,6 +38,7 @@ async def backup(request: web.Request) -> web.StreamResponse:
     parts = await node.backup(passphrase, await _all_blobs(node) if flag(request, "images") else ())
     part = await asyncio.to_thread(next, parts)  # before the response begins, so that an error gets its status
     response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
+    record(request, response.status)
     await response.prepare(request)
     try:
         while part:

@@ -15,6 +15,7 @@ from pyswarm.common.builds.recipe import MAIN, Recipe
 from pyswarm.common.http import JSON, as_json, json_response, read_body
 from pyswarm.daemon.api.handlers.blobs import read_digests, receive_blob
 from pyswarm.daemon.api.node_builds import MAX_PIECE, Folder, Job, NodeBuilds
+from pyswarm.daemon.http.audit import record
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.fields import Fields
@@ -59,6 +60,7 @@ async def build(request: web.Request) -> web.StreamResponse:
     builds, job = await _builds(request), _read_job(Fields(await read_body(request)))
     blobs, loop = request.app[NODE].images().store, asyncio.get_running_loop()
     response = web.StreamResponse(headers=JSON)
+    record(request, response.status)
     await response.prepare(request)
     messages: asyncio.Queue[api.BuildMessage] = asyncio.Queue()
 

@@ -107,7 +107,7 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
     result = await cluster.submit_release(wanted, request_id or new_request_id(), is_dry)
     release, is_new = result.release, result.outcome == Outcome.CREATED
     if release is not None and is_new and not is_dry:
-        log_change(request, release.name, "release")
+        log_change(request, release.name, "release", [member.name for member in changed_services(release)])
     body: api.ReleaseResult = {
         "Outcome": result.outcome,
         **omit_zero(

@@ -1,0 +1,75 @@
+"""Decides which requests the audit trail records, and names their actions and objects.
+
+It reads only the method and the path, so a new route that writes is recorded without an entry here.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import fields, is_dataclass
+from typing import NamedTuple
+
+_PREFIX = re.compile(r"(/v\d{1,3}\.\d{1,3}(?=/))?(/pyswarm(?=/))?/?")
+_RECORDED_READS = re.compile(r"GET (swarm/unlockkey|backup|containers/.+/(archive|export|attach/ws))", re.DOTALL)
+_WITHOUT_CHANGE = re.compile(
+    r"POST (login|(services|networks|routes)/check|services/(dry-run|volumes)|recovery/plan|certificates/root"
+    r"|(secrets|configs)/[^/]+/compare|(blobs|builds/pieces)/missing|builds/local"
+    r"|containers/[^/]+/(resize|wait)|exec/[^/]+/(resize|start))"  # the line of an exec is that of its creation
+    r"|PUT (blobs|builds/pieces)/[^/]+"
+)
+_WITH_DRY_RUN = re.compile(r"POST stacks/[^/]+/(releases|rollback)")
+_ACTIONS = {
+    "backup read": "backup",
+    "container archive": "copy",
+    "container attach": "attach",
+    "container attach/ws": "attach",
+    "container exec": "exec",
+    "container export": "copy",
+    "me invitations": "login invite",
+    "me remove": "logout",
+    "port-forward create": "port-forward",
+    "login create": "login",
+    "restore create": "restore",
+    "run create": "run",
+    "stack releases": "stack deploy",
+}
+_LAST_WORD = re.compile(r"(?:(.*?)/)??(attach/ws|[^/]*)", re.DOTALL)
+
+
+class Call(NamedTuple):
+    noun: str
+    """The first word of the path, such as `services`."""
+    ref: str
+    verb: str
+    is_recorded: bool
+    """Otherwise, only a refusal is recorded."""
+
+    @property
+    def action(self) -> str:
+        """Such as `service update` or `exec`."""
+        words = f"{self.noun if self.noun == 'status' else self.noun.removesuffix('s')} {self.verb}"
+        return _ACTIONS.get(words, words)
+
+
+def call_of(method: str, path: str, is_dry_run: bool = False) -> Call:
+    """Describe a request. `is_dry_run` is its parameter `dryRun`, which most routes ignore."""
+    path = _PREFIX.sub("", path, count=1)
+    line, (noun, _, rest) = f"{method} {path}", path.partition("/")
+    if method in ("GET", "HEAD") and not _RECORDED_READS.fullmatch(line):
+        return Call(noun, rest, "read", is_recorded=False)
+    if method == "DELETE":
+        return Call(noun, rest, "remove", is_recorded=True)
+    if is_dry_run and _WITH_DRY_RUN.fullmatch(line):
+        return Call(noun, rest.partition("/")[0], "dry-run", is_recorded=False)
+    words = _LAST_WORD.fullmatch(rest)
+    assert words is not None
+    ref, verb = (rest, "") if noun in ("port-forward", "blobs") else (words[1] or "", words[2])
+    return Call(noun, ref, verb or ("read" if method == "GET" else "create"), not _WITHOUT_CHANGE.fullmatch(line))
+
+
+def changed_fields(old: object, new: object, name: str = "") -> Iterator[str]:
+    """Yield the names of the fields in which two specs differ, such as `task.container.env`."""
+    if is_dataclass(old) and type(old) is type(new):
+        for field in (item.name for item in fields(old)):
+            yield from changed_fields(getattr(old, field), getattr(new, field), f"{name}.{field}".lstrip("."))
+    elif old != new:
+        yield name

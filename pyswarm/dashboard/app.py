@@ -54,7 +54,7 @@ def make_app(daemon: Daemon, access: Access, is_read_only: bool = False) -> web.
             raise Unauthenticated("the address was used before, or is too old")
         return {"key": key}
 
-    app = web.Application()
+    app = web.Application(client_max_size=_MAX_BODY)
     Site(app, LocalSessions(access, Session(daemon, is_read_only)))
     app.router.add_post("/session", partial(_respond, open_session))
     return app
@@ -151,7 +151,7 @@ async def _respond(
     if request.content_type != "application/json":
         return _refusal(415, "the Content-Type must be application/json")
     try:
-        body = await read_body(request.clone(client_max_size=_MAX_BODY))
+        body = await read_body(request)
         if not isinstance(body, dict):
             raise InvalidArgument("the request must be a JSON object")
         return json_response(await run(body, request))

@@ -106,12 +106,9 @@ class Follower:
         try:
             found = await self._daemon.get(ME), (await self._daemon.get(_GATEWAY))["HasTerminal"]
         except ApiError as error:
-            if error.status != _UNAUTHORIZED:
-                raise
-            self.is_refused = True
-            self._announce()
-            raise Unauthenticated(error.reason) from None
-        self.is_refused = False
+            if self._stop_if_refused(error):
+                raise Unauthenticated(error.reason) from None
+            raise
         if found != (self.cluster.login, self.cluster.has_terminal):
             self.cluster.login, self.cluster.has_terminal = found
             self._announce()
@@ -153,7 +150,7 @@ class Follower:
             asyncio.create_task(work()) for work in (self._follow_tasks, self._follow_lists, self._follow_statuses)
         ]
         try:
-            while time.monotonic() - idle_since < _LINGER_SECONDS and not self.is_refused:
+            while time.monotonic() - idle_since < _LINGER_SECONDS:
                 await asyncio.sleep(_RETRY_SECONDS)
                 if self._viewers:
                     idle_since = time.monotonic()
@@ -266,6 +263,8 @@ class Follower:
 
     async def _report_loss(self, part: str, error: PyswarmError) -> None:
         """Mark the data as outdated. If this node is no manager, find the managers."""
+        if self._stop_if_refused(error):
+            return
         cluster, reason = self.cluster, reason_in(error)
         self._working[part] = False
         with suppress(PyswarmError):
@@ -277,6 +276,15 @@ class Follower:
             cluster.lost_at = cluster.lost_at or time.time()
             cluster.lost_reason = reason
             self._announce()
+
+    def _stop_if_refused(self, error: PyswarmError) -> bool:
+        """Return whether the user's token has ended. If so, stop: each further call would count as a failed login."""
+        if self.cluster.login is not None and isinstance(error, ApiError) and error.status == _UNAUTHORIZED:
+            self.is_refused = True
+            self._announce()
+            if self._work is not None:
+                self._work.cancel()
+        return self.is_refused
 
     def _report_success(self, part: str) -> None:
         cluster = self.cluster

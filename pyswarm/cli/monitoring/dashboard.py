@@ -5,23 +5,33 @@ import time
 from contextlib import suppress
 
 import click
+from click.core import ParameterSource
 
 from core.errors import FailedPrecondition, PyswarmError
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import IntRange
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import ApiError
+from pyswarm.common import api
 
 DEFAULT_PORT = 9378
 _RECONNECT_INTERVAL = 3.0
 """In seconds."""
 
 
-@command("dashboard", "Show and change the cluster in a browser.")
+@command(
+    "dashboard",
+    "Show and change the cluster in a browser. Through a gateway and without flags, print a link to its dashboard.",
+)
 @click.option("--port", type=IntRange(1, 65535), default=DEFAULT_PORT, show_default=True, help="Port on 127.0.0.1.")
 @click.option("--read-only", is_flag=True, help="Allow no changes, and hide the values of environment variables.")
 @click.pass_obj
 def dashboard(client: Client, port: int, read_only: bool) -> None:
+    has_port = click.get_current_context().get_parameter_source("port") is not ParameterSource.DEFAULT
+    if client.gateway is not None and not (has_port or read_only):
+        click.echo(client.post(ApiPath[api.IssuedToken]("/pyswarm/me/invitations"), {})["Link"])
+        click.echo("Open this link in a browser; it works once. The browser's login ends with this one.", err=True)
+        return
     _check_manager(client)
     from pyswarm.dashboard.serve import run
 

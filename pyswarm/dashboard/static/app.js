@@ -16,6 +16,7 @@ const AREAS = [
   ["networks", "Networks", "/networks"],
   ["volumes", "Volumes", "/volumes"],
   ["images", "Images", "/images"],
+  ...(IS_HOSTED ? [["teams", "Teams", "/teams"]] : []),
 ];
 const REDRAW = 5000;
 

@@ -16,6 +16,7 @@ from pyswarm.dashboard.views.services import pinned_image, services_table
 from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import node_name
+from pyswarm.dashboard.views.teams import team_reads, teams_page
 from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 
 _LISTS: Mapping[str, Callable[[Context], View]] = {
@@ -25,6 +26,7 @@ _LISTS: Mapping[str, Callable[[Context], View]] = {
     "networks": networks_page,
     "volumes": volumes_page,
     "images": images_page,
+    "teams": teams_page,
     "find": find_page,
 }
 _OBJECTS: Mapping[str, Callable[[Context], View]] = {
@@ -36,7 +38,7 @@ _OBJECTS: Mapping[str, Callable[[Context], View]] = {
     "volume": volume_page,
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
-_READS = {"service": service_reads, "task": task_reads, "stack": stack_reads}
+_READS = {"service": service_reads, "task": task_reads, "stack": stack_reads, "teams": team_reads}
 _WITH_ROUTES = {"": False, "find": False, "routes": True, "service": True, "stack": True}
 """The pages that show routes, and whether they also show the traffic."""
 

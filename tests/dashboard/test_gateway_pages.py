@@ -1,0 +1,166 @@
+"""The gateway's dashboard in a browser: logins, and what each role sees."""
+
+import base64
+import hashlib
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+import pytest
+import pytest_asyncio
+from axe_playwright_python.base import AXE_SCRIPT
+from playwright.async_api import Browser, Page, Route, expect
+
+from core.model import User
+from tests.dashboard.gateways import PASSWORD, Hosted, run_hosted
+from tests.dashboard.test_pages import MARKUP, open_without_reload
+from tests.dashboard.test_volume_pages import check_accessibility
+from tests.support.gateway import HOST
+from tests.support.servers.browser import Visit, start_browser, visit
+
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
+LOGIN = "Log in to pyswarm"
+PAGES = (
+    *("/stacks", "/stack/shop", "/nodes", "/node/vm", "/routes", "/networks", "/volumes", "/images"),
+    *("/service/shop_web/placement", "/network/shop_default", "/service/shop_web/history", "/find?q=web", "/teams"),
+)
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def browser() -> AsyncIterator[Browser]:
+    async with start_browser("--no-proxy-server", f"--host-resolver-rules=MAP {HOST} 127.0.0.1") as browser:
+        yield browser
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def hosted(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Hosted]:
+    async with run_hosted(tmp_path_factory.mktemp("hosted")) as hosted:
+        yield hosted
+
+
+@asynccontextmanager
+async def profile(browser: Browser, hosted: Hosted) -> AsyncIterator[Visit]:
+    """Open a new profile. The test fails if the browser reports other problems than refused requests."""
+    async with visit(browser, base_url=hosted.base, ignore_https_errors=True) as opened:
+        yield opened
+        assert [text for text in opened.problems if "status of 40" not in text] == []
+
+
+async def invitation(hosted: Hosted, name: str, *grants: str) -> str:
+    return (await hosted.gateway.add_user(name, *grants, is_invitation=True)).text
+
+
+async def is_user(page: Page, name: str) -> None:
+    await expect(page.locator("#account strong")).to_have_text(name)
+
+
+async def test_invitation_logs_in_until_the_user_logs_out(browser: Browser, hosted: Hosted):
+    link = await invitation(hosted, "ana", "deployer:shop")
+    async with profile(browser, hosted) as tab:
+        await tab.page.goto(link)
+        await tab.shows("shop_web")
+        assert tab.page.url == f"{hosted.base}/"
+        assert await tab.page.evaluate("navigation.entries().map(entry => entry.url)") == [f"{hosted.base}/"]
+        token = await tab.page.evaluate("localStorage.getItem('key')")
+        assert await tab.context.cookies() == []
+        assert not [address for address, _ in tab.requests if token in address or "psi_" in address]
+        await tab.page.close()
+
+        page = await tab.context.new_page()
+        await page.goto(link)
+        await expect(page.locator("#result")).to_contain_text("You are still logged in as ana")
+        await page.get_by_role("button", name="Log in on a terminal").click()
+        own = await page.locator("dialog .command code").inner_text()
+        await page.get_by_role("button", name="Close").click()
+        async with page.expect_response("**/logout"):  # the new token would end earlier, so the page drops it
+            await page.goto(own)
+        page.once("dialog", lambda question: question.dismiss())
+        async with page.expect_response("**/logout"):
+            await page.goto(await invitation(hosted, "eve", "viewer:blog"))
+        assert await page.evaluate("localStorage.getItem('key')") == token
+
+        await page.get_by_role("button", name="Log out").click()
+        await page.get_by_role("dialog").get_by_role("button", name="Log out").click()
+        await expect(page.locator("h1")).to_have_text(LOGIN)
+        assert hosted.gateway.cluster.store.named(User, "ana").tokens == ()
+        assert await page.evaluate("localStorage.getItem('key')") is None
+        await page.goto(link)
+        await expect(page.get_by_role("alert")).to_contain_text("was used or revoked")
+
+
+async def test_buttons_follow_the_role_and_revocation_shows_the_login(browser: Browser, hosted: Hosted):
+    async with profile(browser, hosted) as tab:
+        page, sockets = tab.page, []
+        page.on("websocket", lambda socket: sockets.append(socket))
+        await page.goto(await invitation(hosted, "bob", "deployer:blog", "viewer:shop"))
+        await tab.shows("shop_web")
+        for address, buttons in (("/service/shop_web", 0), ("/node/vm", 0), ("/service/blog_web", 6)):
+            await open_without_reload(page, address)
+            await expect(page.locator(".heading .buttons button")).to_have_count(buttons)
+        await page.get_by_role("button", name="Shell").click()
+        await expect(page.get_by_role("dialog")).to_contain_text("pyswarm exec blog_web")
+
+        await hosted.remove_user("bob")
+        await expect(page.locator("h1")).to_have_text(LOGIN)
+        assert "blog_web" not in await page.content()
+        await page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
+        await page.wait_for_timeout(1500)  # a lost connection is retried after a second
+        assert len(sockets) == 1
+
+
+@pytest.mark.nightly
+async def test_pages_of_a_viewer_are_accessible_and_show_only_the_own_team(browser: Browser, hosted: Hosted):
+    async with profile(browser, hosted) as tab:
+        page = tab.page
+        await page.goto("/")
+        await tab.shows(LOGIN)
+        await page.evaluate(AXE_SCRIPT)
+        await check_accessibility(page)
+        await page.goto(await invitation(hosted, "vic", "viewer:shop"))
+        await tab.shows("shop_web")
+        for address in ("/service/shop_web/settings", *PAGES):
+            await open_without_reload(page, address)
+            await expect(page.locator("body")).not_to_contain_text("Reading the cluster")
+            await expect(page.locator("#banner")).to_be_empty()
+            assert not [word for word in ("blog", PASSWORD) if word in await page.content()], address
+        await expect(page.locator("tbody")).to_contain_text("1 / 10")
+        await check_accessibility(page)
+
+
+async def test_provider_login_uses_state_nonce_and_pkce(browser: Browser, hosted: Hosted):
+    """The test responds for the provider and for `/login/oidc`."""
+    token, asked, sent, changes = (await hosted.gateway.add_user("joe", "viewer:shop")).secret, [], [], {}
+    callback = f"{hosted.base}/callback"
+
+    async def gateway(route: Route) -> None:
+        if route.request.method == "POST":
+            sent.append(route.request.post_data_json)
+            return await route.fulfill(json={"User": "joe", "Token": token})
+        endpoint = f"{hosted.base}/provider?tenant=1"
+        return await route.fulfill(json={"AuthorizationEndpoint": endpoint, "ClientID": "id", "RedirectURI": callback})
+
+    async def provider(route: Route) -> None:
+        asked.append(dict(parse_qsl(urlsplit(route.request.url).query)))
+        query = urlencode({"state": asked[-1]["state"], **changes})
+        await route.fulfill(status=302, headers={"Location": f"{callback}?{query}"})
+
+    async with profile(browser, hosted) as tab:
+        page = tab.page
+        await page.route("**/login/oidc", gateway)
+        await page.route("**/provider?*", provider)
+        await page.goto("/service/shop_web")
+        for response, text in (({"code": "1", "state": "other"}, "not begun in this tab"), ({"error": MARKUP}, MARKUP)):
+            changes = response
+            await page.get_by_role("button", name=f"Log in with {HOST}").click()
+            await expect(page.get_by_role("alert")).to_contain_text(text)
+        changes = {"code": "right"}
+        await page.get_by_role("button", name="Log in with").click()
+        await is_user(page, "joe")
+        assert page.url == f"{hosted.base}/service/shop_web"
+        assert await page.evaluate("sessionStorage.length") == 0
+    (login,), last = sent, asked[-1]
+    challenge = base64.urlsafe_b64encode(hashlib.sha256(login["Verifier"].encode()).digest()).decode().rstrip("=")
+    assert (login["Code"], login["Nonce"], challenge) == ("right", last["nonce"], last["code_challenge"])
+    fixed = {"tenant": "1", "response_type": "code", "scope": "openid email", "code_challenge_method": "S256"}
+    assert last.items() >= {**fixed, "client_id": "id", "redirect_uri": callback}.items()
+    assert len({query[key] for query in asked for key in ("state", "nonce", "code_challenge")}) == 9

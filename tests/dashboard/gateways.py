@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from core.ids import new_id
-from core.model import ContainerSpec, Network, NetworkSpec, Quota, ServiceSpec, TaskSpec, User
-from core.model.network import NetworkAttachmentSpec
+from core.model import ContainerSpec, NetworkSpec, Quota, ServiceSpec, TaskSpec, User
+from core.model.network import NetworkReference
 from core.settings.labels import STACK
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fakes.fake_engine import FakeEngine
@@ -49,7 +49,7 @@ async def run_hosted(folder: Path, **settings: object) -> AsyncIterator[Hosted]:
                 spec = NetworkSpec(f"{name}_default", labels=labels)
                 network = await cluster.control.create_network(spec, new_id().encode())
                 container = ContainerSpec(image="busybox", env=(f"PASSWORD={PASSWORD}",))
-                task = TaskSpec(container=container, networks=(NetworkAttachmentSpec(network.id),))
+                task = TaskSpec(container=container, networks=(NetworkReference(network.id),))
                 service = ServiceSpec(f"{name}_web", labels=labels, task=task, replicas=1)
                 await cluster.control.create_service(service, new_id().encode())
             yield Hosted(gateway, engine)

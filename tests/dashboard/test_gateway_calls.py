@@ -114,7 +114,9 @@ async def test_daemon_refuses_changes_and_terminals_beyond_the_role(hosted: Host
             item = await got.json()
         shown = fingerprint(item) if got.ok else ""
         body = {"collection": path.split("/")[1], "id": item.get("ID", path.split("/")[2]), "shown": shown}
-        return (await caller.post("/change", link.secret, {**body, "action": action, "value": "2", "command": command}))[0]
+        return (
+            await caller.post("/change", link.secret, {**body, "action": action, "value": "2", "command": command})
+        )[0]
 
     scale = ("/services/shop_web", "scale", "pyswarm service scale shop_web=2")
     viewer = await hosted.gateway.add_user("vic", "viewer:shop", "deployer:blog")
@@ -125,7 +127,9 @@ async def test_daemon_refuses_changes_and_terminals_beyond_the_role(hosted: Host
     assert await change(viewer, *scale[:2], "another command") == 403
     deployer = await hosted.gateway.add_user("ana", "deployer:shop")
     (node,) = cluster.nodes.values()
-    assert await change(deployer, f"/nodes/{node.id}", "activate", "pyswarm node update --availability active vm") == 403
+    assert (
+        await change(deployer, f"/nodes/{node.id}", "activate", "pyswarm node update --availability active vm") == 403
+    )
     assert await change(deployer, *scale[:2], "another command") == 400
     assert cluster.store.service_by_name("shop_web").spec.replicas == 1
     assert not [call for call in hosted.engine.asked if "exec" in call]

@@ -144,6 +144,7 @@ class StreamRequest(_message.Message):
     FACTS_FIELD_NUMBER: _builtins.int
     SWARM_LEAVE_FIELD_NUMBER: _builtins.int
     SWARM_CONTAINERS_FIELD_NUMBER: _builtins.int
+    AUDIT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -164,6 +165,10 @@ class StreamRequest(_message.Message):
     def swarm_containers(self) -> Global___SwarmContainersRequest:
         """answered with JSON in `data` frames"""
 
+    @_builtins.property
+    def audit(self) -> Global___AuditRequest:
+        """the same"""
+
     def __init__(
         self,
         *,
@@ -173,12 +178,13 @@ class StreamRequest(_message.Message):
         facts: Global___FactsRequest | None = ...,
         swarm_leave: Global___SwarmLeave | None = ...,
         swarm_containers: Global___SwarmContainersRequest | None = ...,
+        audit: Global___AuditRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -429,6 +435,42 @@ class SwarmContainersRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SwarmContainersRequest: _TypeAlias = SwarmContainersRequest  # noqa: Y015
+
+@_typing.final
+class AuditRequest(_message.Message):
+    """The last `tail` entries of a manager's audit trail that match. An empty text matches all. Times are like those of entries."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SINCE_FIELD_NUMBER: _builtins.int
+    UNTIL_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    STACK_FIELD_NUMBER: _builtins.int
+    OBJECT_FIELD_NUMBER: _builtins.int
+    TAIL_FIELD_NUMBER: _builtins.int
+    since: _builtins.str
+    until: _builtins.str
+    user: _builtins.str
+    stack: _builtins.str
+    object: _builtins.str
+    tail: _builtins.int
+    def __init__(
+        self,
+        *,
+        since: _builtins.str = ...,
+        until: _builtins.str = ...,
+        user: _builtins.str = ...,
+        stack: _builtins.str = ...,
+        object: _builtins.str = ...,
+        tail: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["object", b"object", "since", b"since", "stack", b"stack", "tail", b"tail", "until", b"until", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AuditRequest: _TypeAlias = AuditRequest  # noqa: Y015
 
 @_typing.final
 class FactsRequest(_message.Message):

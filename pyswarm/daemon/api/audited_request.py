@@ -11,8 +11,22 @@ from aiohttp.typedefs import Handler
 
 from core.errors import PyswarmError
 from core.logs import logger
-from core.model import BackupTarget, Cluster, Config, Gateway, Image, Network, Node, Notifier, Router, Secret, Service
-from core.model import Team, User, Volume
+from core.model import (
+    BackupTarget,
+    Cluster,
+    Config,
+    Gateway,
+    Image,
+    Network,
+    Node,
+    Notifier,
+    Router,
+    Secret,
+    Service,
+    Team,
+    User,
+    Volume,
+)
 from core.settings.teams import stack_of
 from manager.state.store import STORED, View, lookup
 from manager.teams.users import ID_LENGTH
@@ -98,7 +112,9 @@ class AuditedRequest:
             entry.fields = list(changed_fields(stored.spec, (view.get(type(stored), stored.id) or stored).spec))
         elif not entry.name and call.verb in ("create", "adopt", "prune") and call.noun in (*_KINDS, "runs", "paths"):
             body = Fields(await read_body(self._request))
-            self._is_dry_run = call.action == "image prune" and "/pyswarm/" in self._request.path and body.flag("DryRun")
+            self._is_dry_run = (
+                call.action == "image prune" and "/pyswarm/" in self._request.path and body.flag("DryRun")
+            )
             entry.name = (body.child("Spec") or body).text("Path" if call.noun == "paths" else "Name")
 
     def _has_line(self, status: int) -> bool:

@@ -253,7 +253,14 @@ _ALL: tuple[StoredKind[Any], ...] = (
         indexes={"token": lambda user: [token.digest for token in user.tokens]},
         finds_prefixes=False,
     ),
-    StoredKind(Gateway, "gateway", shown_name=lambda _: "gateway", labels=lambda _: {}, watched=without_client_secret),
+    StoredKind(
+        Gateway,
+        "gateway",
+        name=lambda _: "gateway",
+        shown_name=lambda _: "gateway",
+        labels=lambda _: {},
+        watched=without_client_secret,
+    ),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}

@@ -36,5 +36,5 @@ class Failures:
             del self._times[next(iter(self._times))]
 
     def blocks(self, address: str, now: float) -> bool:
-        times = self._times.get(source_of(address), ())
-        return len(times) == MOST_FAILURES and now - times[0] < FAILURE_SECONDS
+        times = self._times.get(source_of(address))
+        return times is not None and len(times) == MOST_FAILURES and now - times[0] < FAILURE_SECONDS

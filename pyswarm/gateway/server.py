@@ -7,7 +7,6 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from weakref import WeakSet
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
@@ -44,7 +43,7 @@ class Server:
         self._daemon = Daemon(daemon_socket)
         self._open: dict[socket.socket, str] = {}
         """Maps connections to their sources. Some may be closed."""
-        self._has_request = WeakSet[object]()
+        self._without_request = set[object]()
         app = web.Application(middlewares=[self._check], client_max_size=MAX_BODY)
         app.router.add_get("/connect", self._connect)
         app.router.add_get("/root.pem", self._show_root)
@@ -101,22 +100,24 @@ class Server:
 
     async def _begin(self, connection: socket.socket) -> None:
         assert self._runner.server is not None
+        self._without_request.add(protocol := self._runner.server())
         try:
             keep_alive(connection)
-            transport, protocol = await asyncio.get_running_loop().connect_accepted_socket(
-                self._runner.server, connection, ssl=self._context, ssl_handshake_timeout=REQUEST_SECONDS
+            transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
+                lambda: protocol, connection, ssl=self._context, ssl_handshake_timeout=REQUEST_SECONDS
             )
+            await asyncio.sleep(REQUEST_SECONDS)
+            if protocol in self._without_request:
+                transport.abort()
         except OSError:
             connection.close()
-            return
-        await asyncio.sleep(REQUEST_SECONDS)
-        if protocol not in self._has_request:
-            transport.abort()
+        finally:
+            self._without_request.discard(protocol)
 
     @web.middleware
     async def _check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         """Refuse other host names and other websites, and turn errors into responses."""
-        self._has_request.add(request.protocol)
+        self._without_request.discard(request.protocol)
         host = request.headers.get("Host", "")
         if host.partition(":")[0].lower() not in (self._settings.host, INTERNAL_NAME):
             return json_response({"message": "use the gateway's host name"}, 403)

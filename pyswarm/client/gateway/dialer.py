@@ -59,7 +59,8 @@ class Dialer:
         try:
             while waiting or running:
                 if waiting:
-                    running[asyncio.create_task(self._call(waiting[0], call, headers))] = waiting.pop(0)
+                    address = waiting.pop(0)
+                    running[asyncio.create_task(self._call(address, call, headers))] = address
                 pause = self._head_start if waiting else None
                 for task in (await asyncio.wait(running, timeout=pause, return_when=asyncio.FIRST_COMPLETED))[0]:
                     address = running.pop(task)

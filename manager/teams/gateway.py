@@ -7,12 +7,14 @@ from manager.queries.teams import gateway_of
 from manager.routing.ports import own_ports, ports_of, router_ports
 from manager.routing.settings import router_of
 from manager.state.store import View
+from manager.teams.oidc import check_provider
 
 
 def check_spec(view: View, spec: GatewaySpec) -> None:
     """Raise InvalidArgument if the gateway cannot have these settings."""
     if parse_host(spec.host) != spec.host or is_wildcard(spec.host):
         raise InvalidArgument("the gateway needs one host name in lower case, such as ops.example.com")
+    check_provider(spec)
     for service in view.find(Service, "host", spec.host):
         raise InvalidArgument(f"service {service.spec.name} has a route for {spec.host}: choose another host name")
     published = [port for service in view.services() for port in (*ports_of(service.spec), *service.endpoint.ports)]

@@ -10,6 +10,7 @@ from core.model import Team, Token, TokenChange, User, UserSpec
 from core.settings.label_families import quoted
 from core.settings.teams import parse_grant
 from manager.state.store import Transaction, View
+from manager.teams.oidc import check_identity
 
 INVITATION_LIFETIME = 24 * 3600 * SECOND
 TOKEN_LIFETIME = 90 * 24 * 3600 * SECOND
@@ -40,6 +41,7 @@ def check_spec(view: View, spec: UserSpec) -> None:
     for _, name in map(parse_grant, spec.grants):
         if name and ((team := view.named(Team, name)) is None or team.spec.name != name):
             raise InvalidArgument(f"there is no team {quoted(name)}: see `pyswarm team ls`, or create it first")
+    check_identity(view, spec)
     if view.named(User, spec.name) is None and len(view.all(User)) >= MOST_USERS:
         raise ResourceExhausted(f"the cluster has {MOST_USERS} users already: remove some")
 

@@ -73,3 +73,6 @@ class Gateway(TypedDict):
     OIDCClientID: str
     HasTerminal: bool
     Link: str
+
+
+Provider = TypedDict("Provider", {"AuthorizationEndpoint": str, "ClientID": str, "RedirectURI": str})

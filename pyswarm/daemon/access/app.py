@@ -12,6 +12,7 @@ from manager.control.for_teams import TeamControl
 from manager.state.store import Store
 from pyswarm.daemon.access import logins
 from pyswarm.daemon.access.logins import SESSIONS, Sessions
+from pyswarm.daemon.access.oidc import OIDC_ROUTES
 from pyswarm.daemon.access.roles import ROLE_OF_HANDLER, TEAM_ROUTES
 from pyswarm.daemon.access.team_handlers import WHOLE_ENGINE, call_command, call_container
 from pyswarm.daemon.access.team_node import TeamEngine, TeamNode, Uploads
@@ -28,6 +29,7 @@ LOGIN_ROUTES: tuple[Route, ...] = (
     ("POST", "/pyswarm/login", logins.log_in),
     ("POST", "/pyswarm/login/invitation", logins.accept_invitation),
     ("GET", "/pyswarm/login/terminal", logins.terminal_files),
+    *OIDC_ROUTES,
 )
 """All that a connection can do before a user has logged in."""
 OWN_ROUTES: tuple[Route, ...] = (

@@ -28,15 +28,17 @@ from core.model import (
     Volume,
 )
 from core.settings.teams import stack_of
+from manager.routing.settings import router_of
 from manager.state.store import STORED, View, lookup
 from manager.teams.users import ID_LENGTH
 from pyswarm.common import api
+from pyswarm.common.gateway import ADDRESS_HEADER
 from pyswarm.common.http import read_body
 from pyswarm.daemon.api.audited_calls import call_of, changed_fields
 from pyswarm.daemon.api.endpoints import CANCELLED_WITH_CLIENT, ROUTER
 from pyswarm.daemon.http.audit import ENTRY, Entry, peer, record
 from pyswarm.daemon.http.audit_files import append
-from pyswarm.daemon.http.caller import ADDRESS_HEADER, CALLER, LOGIN
+from pyswarm.daemon.http.caller import CALLER, LOGIN
 from pyswarm.daemon.http.request import flag
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.task_lookup import find_task, hostname
@@ -66,7 +68,7 @@ class AuditedRequest:
         self._node, self._view, self._request, self._is_on = node, view, request, is_on
         self._call = call_of(request.method, request.path, flag(request, "dryRun"))
         self._is_dry_run = False
-        self._peer = peer(request)[1] if request.transport is not None else ""
+        self._peer = self._local_user() if self._call.is_recorded else ""  # while the connection is open
 
     async def serve(self, handler: Handler) -> web.StreamResponse:
         request = self._request
@@ -93,7 +95,7 @@ class AuditedRequest:
         """Return the object that the path names, if this manager has it."""
         noun, ref = self._call.noun, self._call.ref
         if noun in _SINGLE:
-            return next(iter(self._view.all(_SINGLE[noun])), None)
+            return next(iter(self._view.all(_SINGLE[noun])), router_of(self._view) if noun == "router" else None)
         with suppress(PyswarmError):
             if ref and self._request.method != "GET" and noun in _KINDS:
                 return lookup(self._view, _KINDS[noun], ref)
@@ -153,7 +155,10 @@ class AuditedRequest:
             return caller.name, caller.token.digest[:ID_LENGTH], caller.address
         if status == 401 or self._call.noun == "login":  # on the socket, the header must not hide who makes a change
             return "", "", request.headers.get(ADDRESS_HEADER, "")
-        return self._peer, "", "socket"
+        return self._peer or self._local_user(), "", "socket"
+
+    def _local_user(self) -> str:
+        return peer(self._request)[1] if self._request.transport is not None else ""
 
 
 def _text(text: str) -> str:

@@ -1,0 +1,114 @@
+"""Checks the settings for OIDC, and finds the user who belongs to the verified claims of an ID token."""
+
+import json
+import re
+from collections.abc import Mapping
+
+from core.errors import InvalidArgument, Unauthenticated
+from core.model import GatewaySpec, User, UserSpec
+from core.settings.label_families import quoted
+from manager.state.store import View
+
+Claims = Mapping[str, object]
+
+PROJECT_CLAIMS = ("repository_id", "project_id", "pipeline_id", "repositoryUuid", "oidc.circleci.com/project-id", "sub")
+"""Without one of them, a job of any customer of the CI system could match. Others can take over a project's name."""
+_URL = re.compile(
+    r"(https://([a-z0-9.-]+|\[[0-9a-f:]+\])|http://(localhost|127\.0\.0\.1|\[::1\]))(:\d{1,5})?(/[!-~]{0,2000})?",
+    re.ASCII,
+)
+_EMAIL = re.compile(r"[!-?A-~]{1,64}@[\w.-]{1,253}", re.ASCII)
+
+
+def is_safe_url(url: object, issuer: str = "") -> bool:
+    """Return whether `url` has HTTPS. Plain HTTP is for loopback, and an issuer with HTTPS cannot refer to it."""
+    return isinstance(url, str) and bool(_URL.fullmatch(url)) and url.startswith(("https:", issuer[:5]))
+
+
+def check_provider(spec: GatewaySpec) -> None:
+    """Raise InvalidArgument if the gateway's settings for OIDC are wrong or incomplete."""
+    if spec.oidc_issuer or spec.oidc_client_id or spec.oidc_client_secret:
+        if not (spec.oidc_issuer and spec.oidc_client_id):
+            raise InvalidArgument("a provider needs both --oidc-issuer and --oidc-client-id")
+        _check_issuer(spec.oidc_issuer)
+
+
+def check_identity(view: View, spec: UserSpec) -> None:
+    """Raise InvalidArgument unless the user's e-mail address, or issuer and claims, are valid and unique."""
+    if spec.issuer or spec.claims:
+        if spec.email:
+            raise InvalidArgument("a user is a person with --email, or a CI system with --issuer and --claim, not both")
+        _check_issuer(spec.issuer)
+        if not all(key and value for key, value in spec.claims.items()):
+            raise InvalidArgument("each claim needs a name and a value, such as --claim ref=refs/heads/main")
+        if spec.claims.keys().isdisjoint(PROJECT_CLAIMS):
+            raise InvalidArgument(
+                "jobs of other projects could log in as this user: add --claim repository_id=NUMBER for GitHub, "
+                f"--claim project_id=NUMBER for GitLab, or one of the claims {', '.join(PROJECT_CLAIMS[2:])}"
+            )
+    elif not spec.email:
+        return
+    elif not _EMAIL.fullmatch(spec.email):
+        raise InvalidArgument(f"invalid e-mail address {quoted(spec.email)}: write it in ASCII, like ana@example.com")
+    for user in view.all(User):
+        is_same = _identity(user.spec) == _identity(spec)
+        if user.spec.name != spec.name and is_same:
+            what = "e-mail address" if spec.email else "issuer and these claims"
+            raise InvalidArgument(f"the user {user.spec.name} has this {what} already: add grants to that user")
+        if user.spec.name == spec.name and user.subject and not is_same:
+            raise InvalidArgument(
+                f"{spec.name} has logged in, so the account at the provider counts, even with a new address. For "
+                "another account, remove the user and add it again"
+            )
+
+
+def subject_of(claims: Claims) -> str:
+    """Return the value of `User.subject` for a person's claims."""
+    return f"{claims['iss']} {claims['sub']}"
+
+
+def find_person(view: View, claims: Claims) -> User:
+    """Return the user who has logged in with this account, or else the one with its verified e-mail address."""
+    people, email = [user for user in view.all(User) if user.spec.email], str(claims.get("email", ""))
+    if known := next((user for user in people if user.subject == subject_of(claims)), None):
+        return known
+    if _text(claims.get("email_verified")) != "true":
+        raise Unauthenticated("the provider does not state that your e-mail address is verified: verify it there")
+    # `lower` turns some other letters into those of ASCII.
+    if found := next((user for user in people if email.isascii() and user.spec.email.lower() == email.lower()), None):
+        return found
+    raise Unauthenticated(f"no user has the address {quoted(email)}: ask an admin for `pyswarm user add --email`")
+
+
+def find_job(view: View, claims: Claims) -> User:
+    """Return the user whose issuer and claims all match. Of several, it is the one that has all claims of the rest."""
+    found = [
+        user
+        for user in view.all(User)
+        if user.spec.issuer == claims["iss"]
+        and all(_text(claims.get(key)) == value for key, value in user.spec.claims.items())
+    ]
+    if not found:
+        shown = (f"{key}={quoted(_text(claims[key]))}" for key in (*PROJECT_CLAIMS, "ref") if key in claims)
+        raise Unauthenticated(f"no user has this job's claims ({', '.join(shown)}): ask an admin to compare them")
+    best = max(found, key=lambda user: len(user.spec.claims))
+    if not all(user is best or user.spec.claims.keys() < best.spec.claims.keys() for user in found):
+        names = ", ".join(sorted(user.spec.name for user in found))
+        raise Unauthenticated(f"this job matches the users {names}: ask an admin for a user with all of their claims")
+    return best
+
+
+def _text(value: object) -> str:
+    """Return a claim as an admin writes it. It is empty for a list or an object, which no user's claim matches."""
+    return value if isinstance(value, str) else json.dumps(value) if isinstance(value, int) else ""
+
+
+def _identity(spec: UserSpec) -> object:
+    return spec.email.lower(), spec.issuer, dict(spec.claims)
+
+
+def _check_issuer(issuer: str) -> None:
+    if not is_safe_url(issuer) or "?" in issuer or "#" in issuer:
+        raise InvalidArgument(
+            "invalid issuer: give the https:// URL in the claim `iss` of its tokens, such as https://gitlab.com"
+        )

@@ -133,3 +133,21 @@ def test_servers_of_the_engine_replace_those_of_the_host() -> None:
 )
 def test_container_with_ndots_gets_the_search_domain(search, options, defaults, expected) -> None:
     assert engine_settings(DNSConfig((), search, options), (), DNSConfig((), *defaults)) == DNSConfig((), *expected)
+
+
+def test_private_names_resolve_only_for_the_tasks_of_their_stack() -> None:
+    services = (
+        NetworkService("shop", ("shop_db",), ("10.0.1.2",), "shop", ("db", "proxy", "only")),
+        NetworkService("blog", ("blog_db",), ("10.0.1.3",), "blog", ("db",)),
+        NetworkService("proxy", ("proxy",), ("10.0.1.4",)),
+    )
+    peers = [
+        peer(item.service_id, f"10.0.1.1{number}", service=item.service_id) for number, item in enumerate(services)
+    ]
+    networks = known(network(1, *peers, services=services))
+    names = ("db", "tasks.db.n1", "only", "proxy", "shop_db")
+    assert [[lookup(networks, item.addresses[0], name) for name in names] for item in peers] == [
+        [("10.0.1.2",), ("10.0.1.10",), ("10.0.1.2",), ("10.0.1.2",), ("10.0.1.2",)],
+        [("10.0.1.3",), ("10.0.1.11",), None, ("10.0.1.4",), ("10.0.1.2",)],
+        [None, None, None, ("10.0.1.4",), ("10.0.1.2",)],
+    ]

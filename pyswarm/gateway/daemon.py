@@ -1,6 +1,7 @@
 """The gateway's connections to the daemon."""
 
 import asyncio
+from functools import partial
 from tempfile import TemporaryDirectory
 from time import monotonic
 
@@ -74,7 +75,7 @@ class UserSocket:
     def __init__(self, daemon: Daemon, token: str, address: str) -> None:
         self._folder = TemporaryDirectory(prefix="pyswarm-gateway-")
         self.path = f"{self._folder.name}/socket"
-        self._log_in = lambda: daemon.log_in(token, address)
+        self._log_in = partial(daemon.log_in, token, address)
 
     async def start(self) -> None:
         self._server = await asyncio.start_unix_server(self._serve, self.path)

@@ -34,16 +34,17 @@ secrets: {{{key}-key: {{file: file}}}}
 configs: {{{key}-file: {{file: file}}}}
 """
 MARKER = "marker"
+ROUTES = {f"{method} {path}".replace("{id}", "{ref}") for method, path, _ in endpoints.ROUTES}
 ADMINS_ONLY = re.compile(
     r"\S+ /swarm/.*|(POST|DELETE) /nodes.*"
     r"|\S+ /pyswarm/(nodes|backup|restore|recovery|notifiers|users|builds|audit)(/.*)?"
     r"|(POST|DELETE) /pyswarm/(teams|gateway|backup-targets|router|paths|certificates/\{ref\})(/.*)?"
-    r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /containers/(\{id\}/)?json"
+    r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /containers/json"
 )
 
 
 def example(path: str, ref: str = "x") -> str:
-    path = path.replace("{stack}", ref).replace("{number}", "1").replace("{digest}", "sha256:" + "0" * 64)
+    path = path.replace("{stack}", ref).replace("{number}", "2").replace("{digest}", "sha256:" + "0" * 64)
     return re.sub(r"\{[^}]*\}", ref, path)
 
 
@@ -65,8 +66,7 @@ async def stacks(gateway: RunningGateway, pyswarm, tmp_path: Path) -> None:
 
 
 def test_each_route_has_a_role_or_is_meant_for_admins() -> None:
-    routes = {f"{method} {path}" for method, path, _ in endpoints.ROUTES}
-    assert {route for route in routes if (route in ROLES) == bool(ADMINS_ONLY.fullmatch(route))} == set()
+    assert {route for route in ROUTES if (route in ROLES) == bool(ADMINS_ONLY.fullmatch(route))} == set()
 
 
 @pytest.mark.parametrize("prefix", ["", "/v1.44"])
@@ -75,7 +75,7 @@ async def test_all_routes_refuse_lower_roles(gateway: RunningGateway, engine, pr
         Access.VIEWER: await gateway.session(await gateway.add_user("viewer", "viewer:shop")),
         Access.DEPLOYER: await gateway.session(await gateway.add_user("deployer", "deployer:shop")),
     }
-    routes = {f"{method} {path}" for method, path, _ in endpoints.ROUTES} | ROLES.keys() | {"GET /pyswarm/new"}
+    routes = ROUTES | ROLES.keys() | {"GET /pyswarm/new"}
     rests = ("", "/x", "/x/archive", "/create", "/x/start/y")
     methods = ("GET", "HEAD", "POST", "PUT", "DELETE")
     routes |= {f"{method} /{noun}{rest}" for noun in endpoints.NOUNS for rest in rests for method in methods}
@@ -151,7 +151,7 @@ async def test_viewer_sees_states_and_logs_but_no_values(gateway: RunningGateway
     link = await gateway.add_user("viewer", "viewer:shop")
     seen = await all_reads(await gateway.session(link), [*references(gateway, "shop"), "shop"])
     assert "PASSWORD=(hidden)" in seen["/services/shop_web"][1]
-    assert "PASSWORD=(hidden)" in seen["/pyswarm/stacks/shop/releases/1"][1]
+    assert "PASSWORD=(hidden)" in seen["/pyswarm/stacks/shop/releases/2"][1]
     assert {
         path: text for path, (_, text) in seen.items() if re.search("first-|private-|cHJpdmF0ZS|Zmlyc3Qt", text)
     } == {}

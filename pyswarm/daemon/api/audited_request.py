@@ -114,9 +114,7 @@ class AuditedRequest:
             entry.fields = list(changed_fields(stored.spec, (view.get(type(stored), stored.id) or stored).spec))
         elif not entry.name and call.verb in ("create", "adopt", "prune") and call.noun in (*_KINDS, "runs", "paths"):
             body = Fields(await read_body(self._request))
-            self._is_dry_run = (
-                call.action == "image prune" and "/pyswarm/" in self._request.path and body.flag("DryRun")
-            )
+            self._is_dry_run = self._request.path.endswith("/pyswarm/images/prune") and body.flag("DryRun")
             entry.name = (body.child("Spec") or body).text("Path" if call.noun == "paths" else "Name")
 
     def _has_line(self, status: int) -> bool:

@@ -251,7 +251,8 @@ class Rules:
             if "{{" in source:
                 yield self.no(f"a template in the source of the bind mount at {mount.target}")
             elif not is_copy and not (source in HOST_FILES and mount.read_only and not bind.selinux):
-                yield from self.unless_allowed(f"bind:{source.rstrip('/') or '/'}", f"the bind mount of {source}")
+                what = f"the bind mount of {source}: use a volume, or `--project-paths copy` for a project's files"
+                yield from self.unless_allowed(f"bind:{source.rstrip('/') or '/'}", what)
         elif "{{" in source and not re.search("[_.]", _volume_name(spec, mount)):
             yield self.no(f"the volume {source}: write {stack_of(spec.name)}_ before the template")
 
@@ -290,7 +291,7 @@ def _references(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
     yield from (("secret", item.secret_name) for item in container.secrets)
     yield from (("config", item.config_name) for item in container.configs)
     for route in _routes(spec):
-        yield from (("secret", name) for name in (*route.secrets, getattr(route, "password", "")) if name)
+        yield from (("secret", name) for name in route.all_secrets)
     images = filter(is_cluster_image, (container.image, *(mount.files for mount in container.mounts)))
     yield from (("image", split_reference(image)[0]) for image in images)
     yield from (("service", item.service) for item in spec.depends_on)

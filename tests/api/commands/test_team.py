@@ -31,7 +31,7 @@ def project(folder: Path, text: str = STACK) -> tuple[str, ...]:
         (folder / name).mkdir(exist_ok=True)
     (folder / "html/index.html").write_text("hello")
     (folder / "compose.yml").write_text(text)
-    return ("--resolve-image=never", "-c", str(folder / "compose.yml"))
+    return ("--resolve-image=never", "--project-paths=copy", "-c", str(folder / "compose.yml"))
 
 
 async def test_ordinary_stack_deploys_within_a_quota_and_stays_unchanged(pyswarm, cluster, tmp_path):
@@ -76,7 +76,8 @@ async def test_plan_and_deploy_name_the_key_and_the_exception(pyswarm, cluster, 
     )
     for action in ("plan", "deploy"):
         result = await pyswarm.run("stack", action, *files, stack)
-        assert result.exit and all(text in result.stderr for text in expected), result.stderr
+        assert result.exit
+        assert all(text in result.stderr for text in expected), result.stderr
     assert cluster.store.index == index
 
 
@@ -108,10 +109,8 @@ async def test_create_lists_what_it_takes_over_and_update_changes_only_what_it_n
     assert found["Spec"]["Limits"] == {"NanoCPUs": 250_000_000, "MemoryBytes": 0, "Pids": 99, "LogBytes": 0}
     assert "has no 80" in (await pyswarm.run("team", "update", "shop", "--ports-rm=80")).stderr
     await pyswarm("team", "rm", "shop")
-    assert (cluster.store.all(Team), len(cluster.store.find(type(cluster.services["shop_db"]), "stack", "shop"))) == (
-        [],
-        2,
-    )
+    assert cluster.store.all(Team) == []
+    assert {"shop_db", "shop_web"} <= cluster.services.keys()
 
 
 async def test_viewer_reads_the_usage_of_only_their_own_team(node, cluster):
@@ -126,8 +125,6 @@ async def test_viewer_reads_the_usage_of_only_their_own_team(node, cluster):
 async def test_example_passes_the_policy_unchanged(pyswarm, cluster, tmp_path, name):
     folder = shutil.copytree(EXAMPLES / name, tmp_path / name)
     await pyswarm("team", "create", name, "--domains=blog.test", "--ports=8000-8099", "--max-memory=16G")
-    for secret in ("password",):
-        await pyswarm("secret", "create", f"{name}_{secret}", "-", stdin="x")
-    await pyswarm(
-        "stack", "deploy", "--detach", "--resolve-image=never", "-c", str(next(folder.glob("*compose.yml"))), name
-    )
+    (folder / ".env").write_text("VOTE_PASSWORD=x")
+    file = next(folder.glob("*compose.yml"))
+    await pyswarm("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), name)

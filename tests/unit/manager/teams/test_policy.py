@@ -155,7 +155,7 @@ REFUSED = [
     (secret("blog_key"), "--allow secret:blog_key"),
     ({"configs": (ConfigReference("id", "settings", FILE),)}, "config settings"),
     ({"depends_on": (ServiceDependency("blog_db"),)}, "service blog_db"),
-    ({"labels": {"pyswarm.sidecar-of": "Blog_db"}}, "service Blog_db"),
+    (route(password="blog_users"), "--allow secret:blog_users"),
     ({"labels": {"pyswarm.one-off": "blog_db"}}, "service blog_db"),
     ({"labels": {"pyswarm.one-off-stack": "blog"}}, "stack blog"),
     (route(host="blog.test"), "--domains 'blog.test'"),
@@ -297,6 +297,11 @@ async def test_foreign_secret_cannot_be_used_by_its_id_under_an_own_name(world: 
     foreign = await world.control.create_secret_or_config(SecretSpec("blog_key", data=b"x"), request_id())
     with pytest.raises(InvalidArgument, match="secret not found: shop_key"):
         await world.control.create_service(web(**secret("shop_key", foreign)), request_id())
+
+
+async def test_sidecar_cannot_join_a_foreign_service(world: ControlWorld) -> None:
+    with pytest.raises(PermissionDenied, match="service Blog_db"):
+        await world.control.create_service(web(labels={"pyswarm.sidecar-of": "Blog_db"}), request_id())
 
 
 async def test_errors_do_not_name_the_services_of_others(world: ControlWorld) -> None:
@@ -468,7 +473,7 @@ def test_every_field_is_classified_once() -> None:
     kinds = set().union(*map(_dataclasses, roots)) - {Subnet}  # all subnets are refused
     assert kinds == FIELDS.keys()
     for kind in kinds:
-        classified = [name for name in " ".join(FIELDS[kind]).split() if name != "password" or hasattr(kind, name)]
+        classified = " ".join(FIELDS[kind]).split()
         assert sorted(classified) == sorted(field.name for field in fields(kind)), kind
     assert len(SETTINGS) == len(fields(Route)), "each label of a route is one of its fields"
 

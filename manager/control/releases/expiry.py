@@ -10,7 +10,19 @@ from contextlib import suppress
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.ids import IdSource
-from core.model import Expiry, ReleaseCause, ReleaseRequest, Service, ServiceSpec, Volume, VolumeAction, VolumeCommand
+from core.model import (
+    Config,
+    Expiry,
+    Network,
+    ReleaseCause,
+    ReleaseRequest,
+    Secret,
+    Service,
+    ServiceSpec,
+    Volume,
+    VolumeAction,
+    VolumeCommand,
+)
 from core.settings.labels import STACK
 from core.settings.one_offs import OF_STACK
 from core.settings.releases import Cause
@@ -80,7 +92,8 @@ def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, n
         labels = service.spec.labels
         if has_prefix(stack, service.spec.name) and labels.get(STACK, labels.get(OF_STACK)) == stack:
             delete_service(tx, service, "the cluster (the stack's ttl has passed)")
-    for item in (*tx.secrets(), *tx.configs(), *tx.networks()):
+    items: list[Secret | Config | Network] = [*tx.secrets(), *tx.configs(), *tx.networks()]
+    for item in items:
         with suppress(PyswarmError):  # it is in use, or was removed with another version
             if is_in_stack(stack, item.spec.name, item.spec.labels):
                 writes_of(type(item)).remove(tx, item.id)

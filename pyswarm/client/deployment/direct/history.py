@@ -10,11 +10,10 @@ import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Any
 
 from core.errors import PyswarmError
 from core.settings.labels import STACK, STACK_RECORD
-from core.settings.stacks import is_in_stack
+from core.settings.stacks import has_prefix
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import OperationFailed
@@ -86,9 +85,10 @@ def check_record(stack: str, record: Record) -> None:
     """Raise OperationFailed if the record has a service outside the stack. Any user of the stack can write it."""
     for name, spec in (*record.specs.items(), *record.undone.items()):
         # The daemon ignores the case of keys, and uses the last of equal ones.
-        fields: Mapping[str, Any] = {key.lower(): value for key, value in (spec or {}).items()}
-        labels = {STACK: stack} if spec is None else fields.get("labels") or {}
-        if not is_in_stack(stack, name, labels) or (spec is not None and fields.get("name") != name):
+        fields = {key.lower(): value for key, value in (spec or {}).items()}
+        labels = fields.get("labels")
+        is_own = fields.get("name") == name and isinstance(labels, dict) and labels.get(STACK) == stack
+        if not has_prefix(stack, name) or not (spec is None or is_own):
             raise OperationFailed(
                 f"cannot return to the earlier state of {stack}, because the name or the label {STACK} of its service "
                 f"{name!r} is outside the stack. Nothing was changed. Deploy the earlier files instead, or remove "

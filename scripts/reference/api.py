@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Iterator
 from inspect import getdoc
 
+from pyswarm.daemon.access.app import OWN_ROUTES
+from pyswarm.daemon.access.roles import ROLES
 from pyswarm.daemon.api.endpoints import DISCOVERY_ROUTES, NOUNS, ROUTES
 from pyswarm.daemon.api.start_endpoints import Route
 from scripts.reference.markdown import code, escaped, table
@@ -45,6 +47,14 @@ def blocks() -> Iterator[str]:
         "`HasSeveralAddresses` outside a cluster, if `init` needs `--advertise-addr`. During `pyswarm migrate move`, "
         "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports."
     )
+    yield "## Roles"
+    yield "Through the [gateway](access.md), each route needs at least this role. All other routes are for admins."
+    roles = sorted(set(ROLES.values()))
+    yield table(
+        ("role", "routes"), [(str(role), code(*sorted(key for key in ROLES if ROLES[key] is role))) for role in roles]
+    )
+    yield "Each user of the gateway also has these:"
+    yield table(("route", "meaning"), [(code(f"{m} {path}"), getdoc(handler) or "") for m, path, handler in OWN_ROUTES])
     yield "## The discovery socket"
     yield "`/run/pyswarm/discovery.sock` serves only these routes, and omits confidential fields."
     yield _by_noun(DISCOVERY_ROUTES)

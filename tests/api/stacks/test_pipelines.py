@@ -1,26 +1,31 @@
-"""Runs the CI pipelines in docs/guides/ci.md, with the compose file on that page."""
+"""Runs the CI pipelines in docs/guides/ci.md and teams.md, with the compose files on these pages."""
 
 import asyncio
 import os
 import re
+import shlex
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 from textwrap import dedent
 
 import aiohttp
+import pytest
 import yaml
 
+from core.model import Router, RouterSpec
+from core.settings.service import settings_of
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fakes.fake_node import FakeNode
+from tests.support.gateway import gateway_for
+from tests.support.servers.oidc import signing_issuer
 
-PAGE = (Path(__file__).parents[3] / "docs/guides/ci.md").read_text()
-EXAMPLES = [dedent(text) for text in re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", PAGE, re.MULTILINE)]
 
-
-def example(text: str) -> str:
+def example(text: str, guide: str = "ci") -> str:
     """Return the page's only example that contains `text`."""
-    (found,) = (each for each in EXAMPLES if text in each)
+    page = (Path(__file__).parents[3] / f"docs/guides/{guide}.md").read_text()
+    examples = map(dedent, re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", page, re.MULTILINE))
+    (found,) = (each for each in examples if text in each)
     return found
 
 
@@ -73,3 +78,29 @@ async def test_documented_pipelines_deploy_and_undo_new_versions(
     assert await image_after("jenkins", GIT_COMMIT="second") == "registry.example.com/shop:second"
     assert await image_after("github", GITHUB_SHA="third") == "registry.example.com/shop:third"
     assert await image_after("undo") == "registry.example.com/shop:second"
+
+
+async def test_pipeline_of_a_team_deploys_main_and_previews(node: FakeNode, cluster, pyswarm, tmp_path: Path) -> None:
+    pipeline = yaml.safe_load(example("script:", "teams"))
+    (tmp_path / "compose.yml").write_text(example("x-routes", "teams"))
+    await cluster.write(lambda tx: tx.create(Router("router", spec=RouterSpec(tls=False, image="haproxy"))))
+    async with gateway_for(node) as gateway, signing_issuer() as issuer:
+        await gateway.add_team("shop", domains=("shop.example.com",))
+        page = (Path(__file__).parents[3] / "docs/guides/teams.md").read_text()
+        for line in re.findall(r"(?m)^pyswarm ((?:user add ci|team create previews).*)", page):
+            await pyswarm(*shlex.split(line.replace("https://gitlab.com", issuer.url)))
+
+        async def hosts_after(job: str, branch: str) -> dict[str, str]:
+            token = issuer.token(str(gateway.link), project_id="42", ref_path=f"refs/heads/{branch}")
+            variables = {"CLUSTER": gateway.link.text, "PYSWARM_ID_TOKEN": token, "CI_MERGE_REQUEST_IID": "7"}
+            script = "\n".join(pipeline["default"]["before_script"] + pipeline[job]["script"])
+            await run_job(script.replace("stack deploy", "stack deploy --detach"), tmp_path, variables)
+            specs = (service.spec for service in cluster.services.values())
+            return {spec.name: route.host for spec in specs for route in settings_of(spec).routes}
+
+        with pytest.raises(AssertionError, match="none of your teams"):
+            await hosts_after("deploy", "feature")
+        production = {"shop_web": "shop.example.com"}
+        assert await hosts_after("deploy", "main") == production
+        assert await hosts_after("preview", "feature") == production | {"shop-pr-7_web": "pr-7.preview.example.com"}
+        assert await hosts_after("stop", "feature") == production

@@ -23,10 +23,10 @@ from tests.support.system.ssh import Laptop
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
-DOMAIN = "shop.example.com"
+DOMAIN, GATEWAY = "shop.example.com", "ops.example.com"
 GUIDES = (
     *("first-application", "deploy", "settings", "ci", "scheduled-jobs", "firewalls-and-cdns", "monitoring"),
-    *("unattended", "servers", "recovery", "checklist", "troubleshooting"),
+    *("unattended", "servers", "recovery", "checklist", "teams", "troubleshooting"),
 )
 # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
 CLOSED_PORT = "table ip provider { chain closed { type filter hook prerouting priority -400; udp dport 4789 drop; }; }"
@@ -48,13 +48,14 @@ class Reader:
         path = f"{Path(PYSWARM).parent}:{laptop.environment['PATH']}"
         self._environment = laptop.environment | {"PATH": path, "DOCKER_HOST": f"unix://{laptop.folder}/no-engine"}
         (laptop.folder / "backups").mkdir()
-        resolve = f"{DOMAIN}:443:{cluster.host('m1').address}"
-        (laptop.folder / ".curlrc").write_text(f"cacert {pebble.root}\nresolve {resolve}\n")
+        names = (f"resolve {name}:{cluster.host('m1').address}\n" for name in (f"{DOMAIN}:443", f"{GATEWAY}:2376"))
+        (laptop.folder / ".curlrc").write_text(f"cacert {pebble.root}\n" + "".join(names))
         self._replacements = {
             **{f"192.0.2.{number}": host.address for number, host in enumerate(cluster.hosts, 1)},
             "init --ssh": " ".join(("init", *SLOW_HEARTBEAT, "--ssh")),
             "--acme-accept-terms": " ".join(("--acme-accept-terms", *pebble.flags)),
             "s3:https://s3.example.com": str(laptop.folder),
+            "gateway enable": "gateway enable --no-terminal",
             "deploy@": "root@",
             "jsons://hooks.example.com/cluster": hook.url,
             "https://ping.example.com/cluster": hook.heartbeat_url,
@@ -91,10 +92,15 @@ class Reader:
                 "Undo a mistake in the data": partial(self._do, "pyswarm exec shop_web ./sql 'delete from orders'"),
                 "The database's server is lost": self._lose_database,
             },
-            "troubleshooting": {
-                "A service keeps restarting": partial(self._do, f"echo '{FAULTS}' | pyswarm stack deploy -d -c - shop")
+            "teams": {
+                "Let the pipeline deploy": partial(self._do, f"pyswarm context use {self._cluster.host('m1').address}")
             },
+            "troubleshooting": {"A service keeps restarting": self._deploy_faults},
         }
+
+    def _deploy_faults(self) -> None:
+        self._do("pyswarm user rm ci && pyswarm team rm shop")  # the team's policy would refuse them
+        self._do(f"echo '{FAULTS}' | pyswarm stack deploy -d -c - shop")
 
     def _lose_database(self) -> None:
         self._do("pyswarm volume ls --filter node=m3 -q | grep . || pyswarm volume move --to m3 shop_data")
@@ -134,12 +140,18 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
             server = stack.enter_context(laptop.sshd(host))
             laptop.trust(host.address, host.address, (server.folder / "key.pub").read_text())
         pebble = stack.enter_context(run_pebble(str(CONFIG.subnet[1])))
-        pebble.point(DOMAIN, *(host.address for host in cluster.hosts[:3]))
+        for name in (DOMAIN, GATEWAY):
+            pebble.point(name, *(host.address for host in cluster.hosts[:3]))
         yield Reader(cluster, laptop, pebble, stack.enter_context(web_hook(pebble.address)))
 
 
 @pytest.mark.parametrize(
-    "guides", [pytest.param(GUIDES[:1], id="first"), pytest.param(GUIDES, id="all", marks=pytest.mark.nightly)]
+    "guides",
+    [
+        pytest.param(GUIDES[:1], id="first"),
+        pytest.param((GUIDES[0], "teams"), id="teams", marks=pytest.mark.nightly),
+        pytest.param(GUIDES, id="all", marks=pytest.mark.nightly),
+    ],
 )
 def test_guides_work_as_written(reader: Reader, guides: tuple[str, ...]) -> None:
     assert sorted(GUIDES) == sorted(page.stem for page in (DOCS / "guides").iterdir())

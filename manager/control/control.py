@@ -48,6 +48,7 @@ from core.model.secrets_and_configs import kind_of
 from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.settings.labels import STACK
 from core.settings.routes import route_fields
+from core.settings.teams import stack_of
 from manager.control import cluster as clusters
 from manager.control import nodes, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
@@ -293,8 +294,9 @@ class Control:
         await self._read_barrier()
         for spec in specs:
             policy.check_service(self._store, spec)
-        if specs and STACK in specs[0].labels:
-            policy.check_stack(self._store, specs[0].labels[STACK], (), [*removed, *(item.name for item in secrets)])
+        if specs:
+            stack = specs[0].labels.get(STACK, stack_of(specs[0].name))
+            policy.check_stack(self._store, stack, (), [*removed, *(item.name for item in secrets)])
         try:
             await self._explain(
                 lambda scratch: check_stack_routes(scratch.tx, specs, removed, secrets, new_id, scratch.now)

@@ -47,7 +47,7 @@ from manager.state.store import View, lookup
 
 _IMAGE_ID = re.compile(r"(sha256:)?[0-9a-f]+")
 _HUB = re.compile(r"((index\.)?docker\.io/)?(library/)?", re.IGNORECASE)
-_SERVICE_NAME = re.compile(r"\{\{ *\.Service\.Name *\}\}")
+_OWN_NAME = re.compile(rf'\{{\{{ *(\.Service\.Name|index \.Service\.Labels "{re.escape(STACK)}") *\}}\}}')
 
 
 def broken_rules(view: View, spec: ServiceSpec) -> list[str]:
@@ -276,8 +276,9 @@ def _has_port(team: TeamSpec, port: int) -> bool:
 
 def _volume_name(spec: ServiceSpec, mount: Mount) -> str:
     """Return the beginning of the volume's name that all tasks share. A one-off job has its service's name."""
-    name = spec.labels.get(ONE_OFF, spec.name)
-    return _SERVICE_NAME.sub(lambda _: name, mount.source).partition("{{")[0]
+    name, stack = spec.labels.get(ONE_OFF, spec.name), spec.labels.get(OF_STACK if ONE_OFF in spec.labels else STACK)
+    known = _OWN_NAME.sub(lambda found: name if found[1] == ".Service.Name" else stack or "{{", mount.source)
+    return known.partition("{{")[0]
 
 
 def _references(spec: ServiceSpec) -> Iterator[tuple[str, str]]:

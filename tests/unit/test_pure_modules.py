@@ -31,7 +31,8 @@ PURE_MODULES = {
     " key_rotation network_entries network_log network_state overlaps port_errors proxied_ports",
     "manager/notifications": "*",
     "manager/orchestrator": "*",
-    "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths releases",
+    "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths releases"
+    " team_fields team_rules teams",
     "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
     " router_state servers settings traffic",
     "manager/routing/certificates": "findings",
@@ -44,6 +45,7 @@ PURE_MODULES = {
     "manager/storage/volumes": "*",
     "manager/streams/logbroker": "order part",
     "manager/streams/watch": "history selector",
+    "manager/teams": "policy quota teams",
     "manager/workloads": "cron cron_findings cron_runs job_checks jobs one_offs sidecars",
     "manager/workloads/autoscaler": "checks controller decision findings readings",
     "pyswarm/cli/volume": "progress",

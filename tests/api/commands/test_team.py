@@ -110,7 +110,7 @@ async def test_create_lists_what_it_takes_over_and_update_changes_only_what_it_n
     assert "has no 80" in (await pyswarm.run("team", "update", "shop", "--ports-rm=80")).stderr
     await pyswarm("team", "rm", "shop")
     assert cluster.store.all(Team) == []
-    assert {"shop_db", "shop_web"} <= cluster.services.keys()
+    assert {"shop_db", "shop_web"} <= {service.spec.name for service in cluster.store.services()}
 
 
 async def test_viewer_reads_the_usage_of_only_their_own_team(node, cluster):

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 NODES = {"shop": "m1", "blog": "w1"}
@@ -73,23 +72,19 @@ def test_tasks_get_the_settings_of_their_team_and_their_specs_stay(teams: tuple[
 @pytest.mark.parametrize("name", NODES)
 def test_log_is_rotated_at_the_size_of_the_team(teams: tuple[Cluster, Path], name: str) -> None:
     cluster, _ = teams
-    shell(cluster, f"{name}_web", "(yes $(printf %01000d 0) | head -n 5000; echo end) >/proc/1/fd/1")
-
-    def is_rotated() -> bool:
-        logs = cluster.pyswarm("m1", "service", "logs", "--raw", f"{name}_web")
-        return len(logs) < 2 << 20
-
-    assert "0000" in cluster.pyswarm("m1", "service", "logs", "--raw", f"{name}_web")
-    wait_for("the log is rotated", is_rotated)
+    shell(cluster, f"{name}_web", "echo first >/proc/1/fd/1")
+    assert "first" in cluster.pyswarm("m1", "service", "logs", "--raw", f"{name}_web")
+    # 2.5 MB, in parts, because a native node checks the size of a log only from time to time
+    burst = "for part in $(seq 10); do yes $(printf %01000d 0) | head -n 250; sleep 1.2; done >/proc/1/fd/1"
+    shell(cluster, f"{name}_web", burst)
+    logs = cluster.pyswarm("m1", "service", "logs", "--raw", f"{name}_web")
+    assert ("first" in logs, "0000" in logs) == (False, True)
 
 
 @pytest.mark.parametrize(("name", "other"), [("shop", "blog"), ("blog", "shop")])
 def test_each_team_reaches_its_own_db_and_keeps_its_name(teams: tuple[Cluster, Path], name: str, other: str) -> None:
     cluster, _ = teams
     hosts = ("db", f"{name}_db", f"only-{name}")
-    fetches = "; ".join(f"wget -qO- -T 5 http://{host}" for host in hosts * 5)
+    fetches = "; ".join(f"wget -qO- http://{host}" for host in hosts * 5)
     assert shell(cluster, f"{name}_web", fetches).split() == [name] * 15
-    # With the network's name, the node answers by itself.
-    assert shell(cluster, f"{name}_web", f"wget -qO- -T 5 http://only-{other}.shared || echo unknown").endswith(
-        "unknown"
-    )
+    assert "bad address" in shell(cluster, f"{name}_web", f"wget -qO- http://only-{other}.shared 2>&1; true")

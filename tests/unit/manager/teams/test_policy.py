@@ -66,6 +66,7 @@ from tests.unit.manager.teams.shop_team import in_stack, new_world, put_team, re
 SHOP = team(domains=("shop.test", "*.shop.test"), ports=("8000-8099",))
 DIGEST = "sha256:" + "0" * 64
 FILE = FileTarget("file")
+OF_LABEL = '{{index .Service.Labels "com.docker.stack.namespace"}}'
 
 
 @pytest.fixture
@@ -139,6 +140,7 @@ REFUSED = [
     (volume("shopping_data"), "volume shopping_data"),
     (volume('shop{{"ping_data"}}'), "before the template"),
     (volume('{{"blog_data"}}'), "not the team's"),
+    (volume(OF_LABEL + "shop_data"), "not the team's"),
     (volume(driver="nfs"), "volume driver"),
     (volume("", driver_options={"o": "bind"}), "driver_options"),
     (volume(labels={"pyswarm.volume.backup": "offsite"}), "--allow backup:offsite"),
@@ -212,6 +214,7 @@ async def test_rule_binds_every_way_to_a_spec(world: ControlWorld, changes: dict
         {**bind("/etc/timezone", read_only=True), "labels": {"pyswarm.path./etc/timezone": ""}},
         volume("", labels={"pyswarm.volume.placement": "pin"}),
         volume("Shop.data"),
+        {**volume(OF_LABEL + "_data"), "labels": {STACK: "shop"}},
         volume("shop_data-{{.Task.Slot}}"),
         volume("{{ .Service.Name }}-{{.Task.Slot}}"),
         route(host="*.b.shop.test", tls="off"),
@@ -302,6 +305,11 @@ async def test_foreign_secret_cannot_be_used_by_its_id_under_an_own_name(world: 
 async def test_sidecar_cannot_join_a_foreign_service(world: ControlWorld) -> None:
     with pytest.raises(PermissionDenied, match="service Blog_db"):
         await world.control.create_service(web(labels={"pyswarm.sidecar-of": "Blog_db"}), request_id())
+
+
+async def test_check_of_routes_does_not_compare_foreign_secrets(world: ControlWorld) -> None:
+    with pytest.raises(PermissionDenied, match="the name blog_key"):
+        await world.control.check_stack_routes([web()], (), [SecretSpec("blog_key", data=b"x")])
 
 
 async def test_errors_do_not_name_the_services_of_others(world: ControlWorld) -> None:

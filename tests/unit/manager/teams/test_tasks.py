@@ -2,9 +2,11 @@
 
 from dataclasses import replace
 
-from core.codec import unpack_tasks
+from core.codec import load, unpack_tasks
 from core.model import (
     FailureAction,
+    Mount,
+    NetworkChange,
     NetworkReference,
     NetworkSpec,
     ResourceRequirements,
@@ -15,13 +17,19 @@ from core.model import (
     TaskState,
     UpdateConfig,
     UpdateState,
+    Volume,
+    VolumeOptions,
+    VolumeSpec,
 )
 from core.settings.releases import Cause, State
+from core.settings.volumes import GROUP, HOMES
 from manager.control.networks import create_network
 from manager.dispatcher.assignments import NodeAssignments
 from manager.networks import ambiguous_names
 from manager.networks.network_entries import entries_of, peers_of
+from manager.networks.network_state import NetworkTable
 from manager.queries.teams import shared_networks
+from manager.storage.volumes.transfers import why_unsuitable
 from tests.support.memory.releases import server
 from tests.support.memory.small_cluster import SmallCluster
 from tests.unit.manager.control.releases.shop import Shop
@@ -92,6 +100,39 @@ def test_aliases_and_hostnames_are_not_public_in_a_shared_network() -> None:
     assert (entries["shop_net"].names, entries["shop_net"].private_names) == (("shop_db", "db"), ())
     assert ("blog_db" in peers["proxy"].names, "blog_db" in peers["shop_net"].names) == (False, True)
     assert ambiguous_names.of_service(cluster.store, service) == []
+
+
+def test_nodes_learn_at_once_that_a_network_has_become_shared() -> None:
+    cluster = SmallCluster(nodes=1)
+    cluster.write(lambda tx: create_network(tx, "net", NetworkSpec("shop_net")))
+    set_team(cluster, team())
+    cluster.create(web(networks=(NetworkReference("net", ("db",)),)))
+    table, version = NetworkTable(cluster.store, cluster.store.index), cluster.store.index
+    cluster.store.watch(lambda commit: table.observe(cluster.store, commit.events, cluster.store.index))
+    set_team(cluster, team("blog", allow=("network:shop_net",)))
+    changes = [load(NetworkChange, data) for data in table.changes_since("net", version, None, "node-0")]
+    assert [entry.private_names for change in changes for entry in change.services] == [("db",)]
+
+
+def test_volumes_go_only_to_the_nodes_of_their_team() -> None:
+    cluster = SmallCluster(nodes=2)
+    set_team(cluster, team(constraints=("node.id==node-1",)))
+    nodes = [
+        replace(node, description=replace(node.description, volume_features=(HOMES,))) for node in cluster.store.nodes()
+    ]
+    reasons = [why_unsuitable(cluster.store, [Volume(spec=VolumeSpec("shop_data"))], node, HOMES) for node in nodes]
+    assert reasons == ["it is outside the team's constraints", ""]
+
+
+def test_volume_group_counts_within_the_team() -> None:
+    cluster, labels = SmallCluster(nodes=3), {GROUP: "db"}
+    set_team(cluster, team(allow=ON_BRIDGE))
+    for name, node_id in (("admins", "node-1"), ("shop_first", "node-2")):
+        volume = Volume(name, spec=VolumeSpec(name, labels), node_id=node_id, has_data=True)
+        cluster.write(lambda tx, volume=volume: tx.create(volume))
+    mount = Mount(source="shop_data", target="/data", volume=VolumeOptions(labels=labels))
+    service = cluster.create(web(networks=(), mounts=(mount,)))
+    assert [task.node_id for task in cluster.live(service.id)] == ["node-2"]
 
 
 def test_failed_update_does_not_return_to_a_spec_from_before_the_team() -> None:

@@ -298,7 +298,7 @@ async def test_person_signs_in_with_a_browser(node, cluster) -> None:
     async with (
         provider() as site,
         gateway_for(node, **site.settings) as gateway,
-        start_browser(f"--host-resolver-rules=MAP {HOST} 127.0.0.1") as browser,
+        start_browser("--no-proxy-server", f"--host-resolver-rules=MAP {HOST} 127.0.0.1") as browser,
     ):
         site.register(f"{gateway.link}/callback")
         await gateway.add_team("shop")

@@ -59,7 +59,7 @@ T = TypeVar("T", bound=StoreObject)
 
 _OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
 """These findings quote a node's reports, which name the objects of all teams."""
-_SUBJECTS = (SubjectKind.NODE, SubjectKind.VOLUME, SubjectKind.IMAGE, SubjectKind.STACK)
+_SUBJECTS = (SubjectKind.NODE, SubjectKind.VOLUME, SubjectKind.IMAGE, SubjectKind.STACK, SubjectKind.TEAM)
 _ACTIONS = (
     *(VolumeAction.UPDATE, VolumeAction.MOVE, VolumeAction.CANCEL),
     *(VolumeAction.BACKUP, VolumeAction.RESTORE, VolumeAction.REMOVE),
@@ -188,7 +188,8 @@ class TeamControl:
         services = [find_service(view, ref) for ref in service_refs]
         tasks = [lookup(view, Task, ref) for ref in task_refs]
         # The details of a line can have variables, by the log driver's option `env`.
-        options = replace(options, details=options.details and all(map(self._is_deployer, (*services, *tasks))))
+        may_see = all(map(self._is_deployer, services)) and all(map(self._is_deployer, tasks))
+        options = replace(options, details=options.details and may_see)
         ids = [service.id for service in services], [task.id for task in tasks]
         async with aclosing(self._control.logs(*ids, options)) as batches:
             async for batch in batches:

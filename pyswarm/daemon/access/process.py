@@ -70,9 +70,10 @@ async def _send_settings(node: NodeApi, port: int, channel: socket.socket, endin
 
 def _wanted(node: NodeApi) -> tuple[GatewaySpec, Certificate, bytes] | None:
     """Return the settings, the root, and the key and certificate for browsers. Return None if no gateway shall run."""
-    view = node.view()
-    gateway, root = view and gateway_of(view), view and view.named(Certificate, ROOT)
-    if view is None or gateway is None or root is None or not root.chain:
+    if (view := node.view()) is None:
+        return None
+    gateway, root = gateway_of(view), view.named(Certificate, ROOT)
+    if gateway is None or root is None or not root.chain:
         return None
     public = view.named(Certificate, gateway.spec.host)
     return gateway.spec, root, public.key + public.chain if public else b""

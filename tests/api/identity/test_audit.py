@@ -198,11 +198,11 @@ async def test_flood_of_refusals_leaves_the_changes(node, gateway, session, monk
     assert await send(session, "POST /services/create", {**WEB, "Name": "web"}) == 201
     viewer = await gateway.session(await gateway.add_user("vic", "viewer:shop"))
     for number in range(30):
-        assert await send(viewer, f"DELETE /nodes/{number}") == 403
+        assert await send(viewer, f"DELETE /nodes/node-{number}") == 403
     sizes = [path.stat().st_size for path in node.audit_folder.iterdir()]
     assert (len(sizes), max(sizes) <= 1000) == (1 + audit_files.FILES, True)
     first, *refused = [entry["Object"] for entry in await audit_files.read(node.audit_folder, AuditRequest(tail=99))]
-    assert (first, refused) == ("web", [str(number) for number in range(30 - len(refused), 30)])
+    assert (first, refused) == ("web", [f"node-{number}" for number in range(30 - len(refused), 30)])
     assert 9 < len(refused) < 30
 
 

@@ -81,7 +81,7 @@ async def test_job_logs_in_once_and_deploys(gateway, issuer, pyswarm, tmp_path) 
     compose.write_text("services: {web: {image: busybox}}")
     await job("stack", "deploy", "--detach", "--resolve-image", "never", "-c", str(compose), "shop")
     assert gateway.cluster.store.service_by_name("shop_web") is not None
-    assert "ci through the gateway of vm" in (await job("stack", "releases", "--format", "json", "shop")).stdout
+    assert (await job("stack", "releases", "--format", "{{.By}}", "shop")).stdout == "ci\n"
     lines = (await pyswarm("audit", "--user", "ci", "--format", "{{.Action}} {{.Object}} {{.Address}}")).stdout
     assert lines.splitlines() == ["login id-token repo:acme/shop 127.0.0.1", "stack deploy shop/1 127.0.0.1"]
 

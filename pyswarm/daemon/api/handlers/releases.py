@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from aiohttp import web
 
@@ -28,7 +29,7 @@ from pyswarm.daemon.api.handlers.services import warnings_about
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.audit import log_change
-from pyswarm.daemon.http.caller import WHOLE_VIEW
+from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import NODE, control, flag, new_request_id
 from pyswarm.daemon.wire.explanation import show_findings
@@ -102,6 +103,8 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
         raise ApiError(413, f"a release's request can have {format_size(_MAX_BODY)}: split the stack") from None
     request_id, wanted = fields.text("RequestID").encode(), read(fields, request.match_info["stack"], by)
     fields.refuse_others()
+    if CALLER in request:  # a client can state any name
+        wanted = replace(wanted, options=replace(wanted.options, client_user=request[CALLER].name, client_host=""))
     view, _ = await cluster.read_state()
     before = services_of(view, wanted.stack)
     result = await cluster.submit_release(wanted, request_id or new_request_id(), is_dry)

@@ -28,9 +28,12 @@ _ACTIONS = {
     "me remove": "logout",
     "port-forward create": "port-forward",
     "login create": "login",
+    "recovery create": "recover",
     "restore create": "restore",
     "run create": "run",
     "stack releases": "stack deploy",
+    "user invitations": "user invite",
+    "user tokens": "user token",
 }
 _LAST_WORD = re.compile(r"(?:(.*?)/)??(attach/ws|[^/]*)", re.DOTALL)
 
@@ -57,12 +60,15 @@ def call_of(method: str, path: str, is_dry_run: bool = False) -> Call:
     if method in ("GET", "HEAD") and not _RECORDED_READS.fullmatch(line):
         return Call(noun, rest, "read", is_recorded=False)
     if method == "DELETE":
-        return Call(noun, rest, "remove", is_recorded=True)
+        is_revocation = noun == "users" and rest.endswith("/tokens")
+        ref, verb = (rest.removesuffix("/tokens"), "revoke") if is_revocation else (rest, "remove")
+        return Call(noun, ref, verb, is_recorded=True)
     if is_dry_run and _WITH_DRY_RUN.fullmatch(line):
         return Call(noun, rest.partition("/")[0], "dry-run", is_recorded=False)
     words = _LAST_WORD.fullmatch(rest)
     assert words is not None
-    ref, verb = (rest, "") if noun in ("port-forward", "blobs") else (words[1] or "", words[2])
+    ends_with_ref = noun == "port-forward" or (method == "PUT" and noun != "containers")
+    ref, verb = (rest, "") if ends_with_ref else (words[1] or "", words[2])
     return Call(noun, ref, verb or ("read" if method == "GET" else "create"), not _WITHOUT_CHANGE.fullmatch(line))
 
 

@@ -139,7 +139,8 @@ class AuditedRequest:
             Status=status,
             Fields=list(entry.fields[:_MOST_FIELDS]),
         )
-        log.info("audit", **{key.lower(): value for key, value in line.items() if key != "Time"})
+        # The log has its own time, and would print the key `stack` as a traceback on another line.
+        log.info("audit", **{key.lower(): value for key, value in line.items() if key not in ("Time", "Stack")})
         try:
             if self._node.view() is not None:  # otherwise, the node has left and deleted its files
                 append(self._node.audit_folder, line)

@@ -10,6 +10,7 @@ from functools import partial
 import aiohttp
 import grpc
 import pytest
+from structlog.dev import ConsoleRenderer
 from structlog.testing import capture_logs
 
 from core.errors import Unavailable
@@ -191,6 +192,14 @@ async def test_text_of_a_user_stays_text(node, gateway, session, pyswarm) -> Non
         assert len(shown.splitlines()) == 4 + (template == "table")
         assert all(line.isascii() and line.isprintable() and len(line) < 800 for line in shown.splitlines())
         assert link.secret[:16] not in shown
+
+
+async def test_daemons_log_gets_one_line(gateway, session) -> None:
+    with capture_logs() as logs:
+        assert await send(session, "POST /secrets/create", {"Name": "forged\nline"}) == 400
+    (event,) = logs
+    (line,) = ConsoleRenderer(colors=False)(None, "info", event).splitlines()
+    assert "action='secret create'" in line
 
 
 async def test_flood_of_refusals_leaves_the_changes(node, gateway, session, monkeypatch) -> None:

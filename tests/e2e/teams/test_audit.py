@@ -10,13 +10,22 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
+COMPOSE = """
+services:
+  web:
+    image: busybox
+    command: sh -c 'echo here > /index.html; exec httpd -f'
+    stop_grace_period: 0s
+    deploy: {placement: {constraints: [node.hostname == m1]}}
+"""
+
 
 def test_each_stream_has_one_line_and_a_lost_manager_is_named() -> None:
     with new_hosts(2, 0) as cluster:
         cluster.form(*SLOW_HEARTBEAT)
-        m1, server = cluster.host("m1"), ("sh", "-c", "echo here > /index.html; exec httpd -f")
-        flags = ("--name", "shop_web", "--constraint", "node.hostname==m1", "--stop-grace-period", "0s")
-        cluster.pyswarm("m1", "service", "create", *flags, "busybox", *server)
+        m1 = cluster.host("m1")
+        m1.path("/srv/host/compose.yaml").write_text(COMPOSE)
+        cluster.pyswarm("m1", "stack", "deploy", "-c", "/srv/host/compose.yaml", "shop")
         assert not m1.path("/var/lib/pyswarm/audit").exists()
         enable_gateway(cluster)
         ana = Laptop(cluster, "m1", "ana", "admin", manager="m2")

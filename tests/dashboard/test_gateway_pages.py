@@ -4,19 +4,22 @@ import base64
 import hashlib
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
 import pytest_asyncio
+from aiohttp import web
 from axe_playwright_python.base import AXE_SCRIPT
-from playwright.async_api import Browser, Page, Route, expect
+from playwright.async_api import Browser, expect
 
-from core.model import User
+from core.model import User, UserSpec
 from tests.dashboard.gateways import PASSWORD, Hosted, run_hosted
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import check_accessibility
 from tests.support.gateway import HOST
 from tests.support.servers.browser import Visit, start_browser, visit
+from tests.support.servers.oidc import signing_issuer
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
 LOGIN = "Log in to pyswarm"
@@ -50,10 +53,6 @@ async def invitation(hosted: Hosted, name: str, *grants: str) -> str:
     return (await hosted.gateway.add_user(name, *grants, is_invitation=True)).text
 
 
-async def is_user(page: Page, name: str) -> None:
-    await expect(page.locator("#account strong")).to_have_text(name)
-
-
 async def test_invitation_logs_in_until_the_user_logs_out(browser: Browser, hosted: Hosted):
     link = await invitation(hosted, "ana", "deployer:shop")
     async with profile(browser, hosted) as tab:
@@ -72,7 +71,9 @@ async def test_invitation_logs_in_until_the_user_logs_out(browser: Browser, host
         await page.get_by_role("button", name="Log in on a terminal").click()
         own = await page.locator("dialog .command code").inner_text()
         await page.get_by_role("button", name="Close").click()
-        async with page.expect_response("**/logout"):  # the new token would end earlier, so the page drops it
+        async with page.expect_response(
+            "**/logout"
+        ):  # the new token would end with the present one, so the page drops it
             await page.goto(own)
         page.once("dialog", lambda question: question.dismiss())
         async with page.expect_response("**/logout"):
@@ -127,40 +128,43 @@ async def test_pages_of_a_viewer_are_accessible_and_show_only_the_own_team(brows
         await check_accessibility(page)
 
 
-async def test_provider_login_uses_state_nonce_and_pkce(browser: Browser, hosted: Hosted):
-    """The test responds for the provider and for `/login/oidc`."""
-    token, asked, sent, changes = (await hosted.gateway.add_user("joe", "viewer:shop")).secret, [], [], {}
-    callback = f"{hosted.base}/callback"
+async def test_provider_login_uses_state_nonce_and_pkce(browser: Browser, tmp_path: Path):
+    asked, changes = [], {}
 
-    async def gateway(route: Route) -> None:
-        if route.request.method == "POST":
-            sent.append(route.request.post_data_json)
-            return await route.fulfill(json={"User": "joe", "Token": token})
-        endpoint = f"{hosted.base}/provider?tenant=1"
-        return await route.fulfill(json={"AuthorizationEndpoint": endpoint, "ClientID": "id", "RedirectURI": callback})
+    async def authorize(request: web.Request) -> web.Response:
+        asked.append(dict(request.query))
+        raise web.HTTPFound(f"{asked[-1]['redirect_uri']}?{urlencode({'state': asked[-1]['state'], **changes})}")
 
-    async def provider(route: Route) -> None:
-        asked.append(dict(parse_qsl(urlsplit(route.request.url).query)))
-        query = urlencode({"state": asked[-1]["state"], **changes})
-        await route.fulfill(status=302, headers={"Location": f"{callback}?{query}"})
+    async def exchange(request: web.Request) -> web.Response:
+        token = issuer.token("id", nonce=asked[-1]["nonce"], email="joe@example.com", email_verified=True)
+        return web.json_response({"id_token": token, "access_token": "access"})
 
-    async with profile(browser, hosted) as tab:
-        page = tab.page
-        await page.route("**/login/oidc", gateway)
-        await page.route("**/provider?*", provider)
+    async with (
+        signing_issuer() as issuer,
+        run_hosted(tmp_path, oidc_issuer=issuer.url, oidc_client_id="id") as hosted,
+        profile(browser, hosted) as tab,
+    ):
+        page, issuer.handlers = tab.page, {"/authorize": authorize, "/token": exchange}
+        issuer.settings["authorization_endpoint"] = f"{issuer.url}/authorize?tenant=1"
         await page.goto("/service/shop_web")
-        for response, text in (({"code": "1", "state": "other"}, "not begun in this tab"), ({"error": MARKUP}, MARKUP)):
+        for response, text in (
+            ({"code": "stolen", "state": "other"}, "not begun in this tab"),
+            ({"error": MARKUP}, MARKUP),
+            ({"code": "first"}, "no user has the address"),
+        ):
             changes = response
-            await page.get_by_role("button", name=f"Log in with {HOST}").click()
+            await page.get_by_role("button", name="Log in with 127.0.0.1").click()
             await expect(page.get_by_role("alert")).to_contain_text(text)
-        changes = {"code": "right"}
+        joe = User(spec=UserSpec("joe", grants=("viewer:shop",), email="joe@example.com"))
+        await hosted.gateway.cluster.control.create_object(joe, b"joe")
+        changes = {"code": "second"}
         await page.get_by_role("button", name="Log in with").click()
-        await is_user(page, "joe")
+        await expect(page.locator("#account strong")).to_have_text("joe")
         assert page.url == f"{hosted.base}/service/shop_web"
         assert await page.evaluate("sessionStorage.length") == 0
-    (login,), last = sent, asked[-1]
-    challenge = base64.urlsafe_b64encode(hashlib.sha256(login["Verifier"].encode()).digest()).decode().rstrip("=")
-    assert (login["Code"], login["Nonce"], challenge) == ("right", last["nonce"], last["code_challenge"])
-    fixed = {"tenant": "1", "response_type": "code", "scope": "openid email", "code_challenge_method": "S256"}
-    assert last.items() >= {**fixed, "client_id": "id", "redirect_uri": callback}.items()
-    assert len({query[key] for query in asked for key in ("state", "nonce", "code_challenge")}) == 9
+    assert [form["code"] for form, _ in issuer.posted] == ["first", "second"]
+    digest = hashlib.sha256(issuer.posted[-1][0]["code_verifier"].encode()).digest()
+    proof = {"code_challenge": base64.urlsafe_b64encode(digest).decode().rstrip("="), "code_challenge_method": "S256"}
+    fixed = {"tenant": "1", "response_type": "code", "scope": "openid email", "client_id": "id"}
+    assert asked[-1].items() >= {**proof, **fixed}.items()
+    assert len({query[key] for query in asked for key in ("state", "nonce", "code_challenge")}) == 12

@@ -5,6 +5,9 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { post } from "./live.js";
 
+/** In milliseconds. A token that ends with another one expires at about the same time. */
+const SAME_END = 60000;
+
 const button = (text, onclick, type = "button") => h("button", { type, onclick }, text);
 const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)));
 const base64url = (bytes) => btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
@@ -24,7 +27,7 @@ async function keep({ User, ExpiresAt, Token }) {
   const stays =
     present &&
     (present.User === User
-      ? Date.parse(present.ExpiresAt) >= Date.parse(ExpiresAt)
+      ? Date.parse(ExpiresAt) < Date.parse(present.ExpiresAt) + SAME_END
       : !confirm(`This browser is logged in as ${present.User}. Forget that login, and continue as ${User}?`));
   if (stays) await post("/logout", {}, Token);
   else localStorage.setItem("key", Token);

@@ -15,3 +15,5 @@ TRIAL = "pyswarm.trial"
 UNNAMED_VOLUMES = "io.pyswarm.unnamed-volumes"
 """On a sidecar's container: the main container's unnamed volumes that it mounts. The engine does not remove them with
 the sidecar, nor with the main container while the sidecar exists."""
+TEAM = "io.pyswarm.team"
+"""Marks the containers of a team, whose images are not trusted."""

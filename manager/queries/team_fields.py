@@ -29,9 +29,9 @@ FIELDS: dict[type, Fields] = {
         "container resources restart placement force_update runtime log_driver service_labels", "node_networks networks"
     ),
     model.ContainerSpec: Fields(
-        "command args hostname env dir user stop_signal stop_grace_period mounts init isolation groups tty open_stdin "
+        "command args hostname env dir user stop_signal mounts init isolation groups tty open_stdin "
         "read_only hosts dns health_check secrets configs cap_drop ulimits privileges run_options registry_auth",
-        "image labels sysctls cap_add oom_score_adj",
+        "image labels sysctls cap_add oom_score_adj stop_grace_period",
     ),
     model.RunOptions: Fields(
         "platform pull_policy shm_size post_start pre_stop",
@@ -44,7 +44,7 @@ FIELDS: dict[type, Fields] = {
     model.Hook: Fields("command user dir env", refused="privileged"),
     model.Privileges: Fields("selinux no_new_privileges", "seccomp apparmor", "seccomp_profile"),
     model.SELinuxContext: Fields(refused="disable user role type level"),
-    model.Mount: Fields("target consistency bind volume tmpfs project_path", "type source read_only files"),
+    model.Mount: Fields("consistency bind volume tmpfs project_path", "target type source read_only files"),
     model.BindOptions: Fields("non_recursive create_mountpoint", "propagation selinux"),
     model.VolumeOptions: Fields("no_copy subpath", "labels driver", "driver_options"),
     model.TmpfsOptions: Fields("size_bytes mode", "options"),
@@ -54,7 +54,7 @@ FIELDS: dict[type, Fields] = {
     # `check_references` refuses an id that belongs to another name.
     model.SecretReference: Fields("secret_id file", "secret_name"),
     model.ConfigReference: Fields("config_id file", "config_name"),
-    model.FileTarget: Fields("name uid gid mode"),
+    model.FileTarget: Fields("uid gid mode", "name"),
     model.ResourceRequirements: Fields("limits reservations memory_swappiness", "swap_bytes"),
     model.Resources: Fields("nano_cpus memory_bytes pids", "generic"),
     model.GenericResource: Fields("kind id value"),

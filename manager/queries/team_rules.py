@@ -8,14 +8,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from ipaddress import IPv6Address, ip_address
+from posixpath import join, normpath
 from typing import Any
 
+from core.clock import SECOND
 from core.docker.images import CLUSTER_REGISTRY, is_cluster_image, registry_of, split_reference
 from core.docker.project_files import FILES_LABEL
 from core.errors import InvalidArgument, NotFound
 from core.ids import is_id
 from core.model import (
     BindOptions,
+    ContainerSpec,
     LogDriver,
     Mount,
     MountType,
@@ -45,6 +48,8 @@ from manager.queries.team_fields import FIELDS, HOST_FILES, LABELS, RESERVED_LAB
 from manager.queries.teams import gateway_of, suits_team, team_of
 from manager.state.store import View, lookup
 
+_LONGEST_STOP = 3600 * SECOND
+"""A task that is stopping no longer counts against the quota."""
 _IMAGE_ID = re.compile(r"(sha256:)?[0-9a-f]+")
 _HUB = re.compile(r"((index\.)?docker\.io/)?(library/)?", re.IGNORECASE)
 _OWN_NAME = re.compile(rf'\{{\{{ *(\.Service\.Name|index \.Service\.Labels "{re.escape(STACK)}") *\}}\}}')
@@ -139,6 +144,10 @@ class Rules:
         times = cron.expression.split() if (cron := settings_of(spec).cron) else []
         if len(times) > 5 and not times[0].isdecimal():
             yield self.no("a schedule with more than one run a minute")
+        if (container.stop_grace_period or 0) > _LONGEST_STOP:
+            yield self.no("a stop_grace_period of more than an hour")
+        for target in filter(_is_system_path, _targets(container)):
+            yield self.no(f"a mount at {quoted(target)}, which may replace a part of /proc, /sys or /dev")
         yield from self._reach(spec)
         yield from self._networks(spec)
         for mount in sorted(container.mounts, key=lambda mount: mount.type is MountType.BIND):
@@ -255,6 +264,21 @@ class Rules:
                 yield from self.unless_allowed(f"bind:{source.rstrip('/') or '/'}", what)
         elif "{{" in source and not re.search("[_.]", _volume_name(spec, mount)):
             yield self.no(f"the volume {source}: write {stack_of(spec.name)}_ before the template")
+
+
+def _targets(container: ContainerSpec) -> Iterator[str]:
+    yield from (mount.target for mount in container.mounts)
+    yield from (text.partition(":")[0] for text in (container.run_options or RunOptions()).tmpfs)
+    yield from (join("/run/secrets", item.file.name) for item in container.secrets)
+    yield from (item.file.name for item in container.configs)
+
+
+def _is_system_path(target: str) -> bool:
+    """Return whether the runtime may use this path while it confines the container."""
+    return (
+        "{{" in target
+        or re.match(r"/(proc|sys|dev(?!/shm(/|\Z)))(/|\Z)", normpath(f"/{target.lstrip('/')}")) is not None
+    )
 
 
 def _is_path_label(key: str) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from core.model import Gateway, Node, ResourceRequirements, Task, Team, TeamSpec
-from core.settings.labels import UNNAMED_VOLUMES
+from core.settings.labels import TEAM, UNNAMED_VOLUMES
 from core.settings.teams import is_own, limits_of, owns, stack_of
 from manager.queries.constraints import matches, parse_constraints
 from manager.state.store import View
@@ -38,8 +38,9 @@ def confined(view: View, task: Task) -> Task:
         return task
     spec, own = task.spec, task.spec.container
     resources = replace(spec.resources or ResourceRequirements(), limits=limits_of(team.spec, spec))
-    # A container inherits its image's labels, and this one would make the node delete other volumes.
-    container = replace(own, cap_drop=(*own.cap_drop, "CAP_NET_RAW"), labels={**own.labels, UNNAMED_VOLUMES: ""})
+    # A container inherits its image's labels, and UNNAMED_VOLUMES would make the node delete other volumes.
+    labels = {**own.labels, UNNAMED_VOLUMES: "", TEAM: team.spec.name}
+    container = replace(own, cap_drop=(*own.cap_drop, "CAP_NET_RAW"), labels=labels)
     spec = replace(spec, container=container, resources=resources)
     return replace(task, spec=spec, log_limit=team.spec.limits.log_bytes or task.log_limit)
 

@@ -7,9 +7,9 @@ from dataclasses import astuple, replace
 
 from core.errors import PermissionDenied
 from core.model import Config, Image, Network, Quota, Release, Secret, ServiceMode, ServiceSpec, Team, TeamSpec
-from core.settings.releases import ACTIVE, Revert, State
+from core.settings.releases import ACTIVE, State
 from core.settings.service import settings_of
-from core.settings.teams import RESOURCES, is_own, limits_of, stack_of
+from core.settings.teams import RESOURCES, is_own, limits_of
 from manager.images.catalog import stored_size
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.queries.releases import changed_services, count_of, target_of
@@ -21,25 +21,22 @@ _NEAR = 0.9
 
 
 def usage_of(view: View, team: Team) -> Quota:
-    """Return what counts against the team's quota. A stack with an active release has the most of its present state,
-    the release's goal and the state after a revert."""
-    own = team.spec
-    stacks: dict[str, dict[str, ServiceSpec]] = defaultdict(dict)
-    for service in view.services():
-        if is_own(own, service.spec.name):
-            stacks[stack_of(service.spec.name)][service.spec.name.lower()] = service.spec
-    active = {item.stack: item for item in view.all(Release) if item.state in ACTIVE and is_own(own, item.stack)}
-    total = [0, 0, 0, 0]
-    for stack in stacks.keys() | active.keys():
-        states = [stacks[stack], *(_goals(view, active[stack], stacks[stack]) if stack in active else ())]
-        most = map(max, zip(*(_count(view, own, state) for state in states), strict=True))
-        total = [one + other for one, other in zip(total, most, strict=True)]
+    """Return what counts against the team's quota.
+
+    A release can stop at any step. So while it is active, each service counts with the largest of its specs.
+    """
+    own, specs = team.spec, defaultdict[str, list[ServiceSpec]](list)
+    for spec in _possible_specs(view, own):
+        specs[spec.name.lower()].append(spec)
+    largest = [
+        tuple(map(max, zip(*(_count(view, own, spec, specs) for spec in each), strict=True))) for each in specs.values()
+    ]
+    tasks, cpus, memory = map(sum, zip((0, 0, 0), *largest, strict=True))
     named = [item for item in view.all(Network) if not item.removed]
     names = [item.spec.name for item in named] + [*{item.spec.name for item in view.all(Secret)}]
     names += {item.spec.name for item in view.all(Config)}
     images = stored_size(image for image in view.all(Image) if is_own(own, image.spec.name))
-    tasks, cpus, memory, services = total
-    return Quota(tasks, cpus, memory, images, services + sum(is_own(own, name) for name in names))
+    return Quota(tasks, cpus, memory, images, len(specs) + sum(is_own(own, name) for name in names))
 
 
 @contextmanager
@@ -76,27 +73,26 @@ def of_teams(view: View) -> Iterator[Finding]:
                 yield Finding(Code.QUOTA, Severity.WARNING, message, "to raise it", command=command, subject=subject)
 
 
-def _goals(view: View, release: Release, present: Mapping[str, ServiceSpec]) -> Iterator[dict[str, ServiceSpec]]:
-    """Yield the stack's specs after the release, and after its revert."""
-    reverts = [] if release.options.revert == Revert.NEVER else [replace(release, state=State.REVERTING)]
-    for way in (release, *reverts):
-        goals = {
-            item.name.lower(): target_of(way, item, view.service_by_name(item.name)) for item in changed_services(way)
-        }
-        yield {name: spec for name, spec in {**present, **goals}.items() if spec is not None}
+def _possible_specs(view: View, team: TeamSpec) -> Iterator[ServiceSpec]:
+    """Yield the team's present specs, and those that its active releases or their reverts would set."""
+    yield from (service.spec for service in view.services() if is_own(team, service.spec.name))
+    for release in (item for item in view.all(Release) if item.state in ACTIVE and is_own(team, item.stack)):
+        for way in (release, replace(release, state=State.REVERTING)):  # a cancellation reverts any release
+            yield from filter(
+                None, (target_of(way, item, view.service_by_name(item.name)) for item in changed_services(way))
+            )
 
 
-def _count(view: View, team: TeamSpec, specs: Mapping[str, ServiceSpec]) -> tuple[int, int, int, int]:
-    """Return the tasks, nano-CPUs, bytes of memory and services of one stack."""
-    tasks = cpus = memory = 0
-    for spec in specs.values():
-        sidecar, limits = settings_of(spec).sidecar, limits_of(team, spec.task)
-        reserved = (spec.task.resources and spec.task.resources.reservations) or limits
-        number = _tasks(view, team, specs.get(sidecar.main.lower(), spec) if sidecar else spec)
-        tasks += number
-        cpus += number * max(limits.nano_cpus, reserved.nano_cpus)
-        memory += number * max(limits.memory_bytes, reserved.memory_bytes)
-    return tasks, cpus, memory, len(specs)
+def _count(view: View, team: TeamSpec, spec: ServiceSpec, specs: Mapping[str, list[ServiceSpec]]) -> tuple[int, ...]:
+    """Return the tasks, nano-CPUs and bytes of memory of one service."""
+    sidecar, limits = settings_of(spec).sidecar, limits_of(team, spec.task)
+    reserved = (spec.task.resources and spec.task.resources.reservations) or limits
+    number = max(_tasks(view, team, main) for main in (sidecar and specs.get(sidecar.main.lower())) or [spec])
+    return (
+        number,
+        number * max(limits.nano_cpus, reserved.nano_cpus),
+        number * max(limits.memory_bytes, reserved.memory_bytes),
+    )
 
 
 def _tasks(view: View, team: TeamSpec, spec: ServiceSpec) -> int:

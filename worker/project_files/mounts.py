@@ -62,7 +62,7 @@ class ProjectFiles:
                     await self._run(self._subpaths.reserve, task.id, number)
                     source = str(self._subpaths.source(task.id, number))
                     mounts[number] = Mount(MountType.BIND, source, mount.target, mount.read_only)
-                    labels[VOLUME_LABEL + mount.source] = ""
+                    labels[VOLUME_LABEL + mount.source] = task.id
         return replace(task, spec=replace(task.spec, container=replace(container, mounts=tuple(mounts), labels=labels)))
 
     async def before_start(self, task: Task, root: Root, user: str) -> None:

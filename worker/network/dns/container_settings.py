@@ -5,7 +5,7 @@ network namespace. From there, it reaches neither the container's loopback addre
 other nodes. For such servers it answers SERVFAIL, and the engine then asks them from the container's namespace.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from ipaddress import ip_address, ip_network
 from itertools import dropwhile
 
@@ -37,18 +37,23 @@ def engine_settings(own: DNSConfig, networks: Sequence[KnownNetwork], defaults: 
 
 
 def forwarded_servers(
-    own: Sequence[str], networks: Sequence[KnownNetwork], node_id: str, has_external_access: bool
+    own: Sequence[str],
+    networks: Sequence[KnownNetwork],
+    known: Collection[KnownNetwork],
+    node_id: str,
+    has_external_access: bool,
 ) -> tuple[str, ...]:
     """Return those of a container's `own` servers to which the relay forwards its queries.
 
     The list ends before the first server that only the engine reaches, which keeps the order of `own`.
+    `networks` are the container's, and `known` all of this node: the relay must not lead into another network.
     """
     peers = (peer for network in networks for peer in network.peers.values())
     local = {ip_address(address) for peer in peers if peer.node_id == node_id for address in peer.addresses}
     found = []
     for server in own:
         is_local = ip_address(server) in local
-        if not (is_local or _is_outside(server, networks)):
+        if not (is_local or _is_outside(server, known)):
             break
         if is_local or has_external_access:
             found.append(server)
@@ -58,4 +63,7 @@ def forwarded_servers(
 def _is_outside(server: str, networks: Iterable[KnownNetwork]) -> bool:
     address = ip_address(server)
     subnets = (subnet.subnet for network in networks for subnet in network.settings.subnets)
-    return not address.is_loopback and not any(address in ip_network(subnet) for subnet in subnets)
+    address = getattr(address, "ipv4_mapped", None) or address
+    return not (address.is_loopback or address.is_unspecified) and not any(
+        address in ip_network(subnet) for subnet in subnets
+    )

@@ -68,7 +68,7 @@ def dns_clients(
             servers, external_access = described.nameservers, external_access or described.has_external_access
         zone_ids = tuple(_search_order(own, task_id))
         default = (default_servers or None) if external_access else ()
-        forwarded = forwarded_servers(servers, own, node_id, external_access) if servers else default
+        forwarded = forwarded_servers(servers, own, networks.values(), node_id, external_access) if servers else default
         found += [DNSClient(address, zone_ids, forwarded) for address in addresses]
     return tuple(found)
 

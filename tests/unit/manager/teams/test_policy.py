@@ -103,6 +103,10 @@ def secret(name: str, secret_id: str = "id") -> dict:
 
 
 REFUSED = [
+    ({"mounts": (Mount(MountType.VOLUME, "shop_data", "//x/../proc/"),)}, "a mount at"),
+    ({"mounts": (Mount(MountType.VOLUME, "shop_data", '{{"/dev"}}'),)}, "a mount at"),
+    (run(tmpfs=("/dev:rw",)), "a mount at"),
+    ({"stop_grace_period": 10**13}, "stop_grace_period"),
     (run(privileged=True), "privileged of RunOptions. No exception"),
     (run(pid="host"), "pid"),
     (run(runtime="kata"), "runtime"),

@@ -124,11 +124,40 @@ def test_release_reserves_what_its_later_steps_need() -> None:
     assert len(shop.serving("shop_web")) == 4
 
 
-def test_release_keeps_room_for_its_revert_and_may_replace_services_at_the_limit() -> None:
+def test_release_keeps_room_for_its_revert() -> None:
     shop = shop_with(4)
-    shop.deploy(server("shop_old", "web:1", 4))
-    assert shop.deploy(server("shop_new", "web:1", 4), prune=True).state == State.SUCCEEDED
+    shop.deploy(server("shop_new", "web:1", 4))
+    with pytest.raises(PermissionDenied, match="would have 8"):
+        shop.send(server("shop_renamed", "web:1", 4), prune=True)
     shop.send(server("shop_new", "fails:3", 1))
     with pytest.raises(PermissionDenied, match="quota"):
         shop.create(web("shop-2_web", networks=()))
-    assert shop.finish(3).state == State.REVERTED
+    assert shop.finish(2).state == State.REVERTED
+
+
+def shop_with_quota(tasks: int) -> Shop:
+    shop = Shop()
+    set_team(shop, team(stacks=("shop", "shop-2"), quota=Quota(tasks=tasks), allow=("network:bridge",)))
+    shop.deploy(server("shop_a", "web:1", 4))
+    return shop
+
+
+def test_release_that_could_stop_above_the_quota_is_refused() -> None:
+    shrinks_late = server("shop_a", "web:1", 0, after="shop_m")
+    with pytest.raises(PermissionDenied, match="would have 9"):
+        shop_with_quota(5).send(migration("fails:2", "shop_m"), shrinks_late, server("shop_b", "web:1", 4))
+
+
+def test_release_without_a_revert_reserves_what_a_cancellation_needs() -> None:
+    shop = shop_with_quota(4)
+    shop.send(server("shop_a", "slow:500", 1), revert="never")
+    shop.run(2)
+    with pytest.raises(PermissionDenied, match="quota"):
+        shop.create(web("shop-2_x", networks=(), replicas=3))
+
+
+def test_sidecar_in_another_stack_counts_with_its_main_service() -> None:
+    shop = shop_with_quota(8)
+    shop.create(web("shop_web", networks=(), replicas=4))
+    with pytest.raises(PermissionDenied, match="quota"):
+        shop.create(web("shop-2_side", networks=(), replicas=0, labels={"pyswarm.sidecar-of": "shop_web"}))

@@ -99,12 +99,15 @@ def test_each_address_of_a_container_has_a_reverse_name() -> None:
         (False, ("10.0.1.5", OUTSIDE), (), ("10.0.1.5", OUTSIDE)),
         (False, (OUTSIDE, "127.0.0.1"), (OUTSIDE,), ("127.0.0.1",)),
         (True, ("127.0.0.53",), (), ("127.0.0.53",)),
+        (False, ("0.0.0.0", "::ffff:127.0.0.1"), (), ("0.0.0.0", "::ffff:127.0.0.1")),
+        (False, ("10.0.3.3",), (), ()),
     ],
 )
 def test_servers_are_divided_between_the_relay_and_the_engine(internal, own, forwarded, of_engine) -> None:
     peers = (peer("a", "10.0.1.3"), peer("near", "10.0.1.4"), peer("far", "10.0.1.5", "there"))
     networks = known(network(1, *peers, internal=internal), ingress(network(2, peer("a", "10.0.2.3"))))
-    found = {client.address: client.nameservers for client in dns_clients(networks, HERE, {"a": own}, {})}
+    on_node = {**networks, **known(network(3, peer("foreign", "10.0.3.3")))}
+    found = {client.address: client.nameservers for client in dns_clients(on_node, HERE, {"a": own}, {})}
     assert found["10.0.1.3"] == found["10.0.2.3"] == forwarded
     assert engine_settings(DNSConfig(own), list(networks.values()), DNSConfig()).nameservers == of_engine
 

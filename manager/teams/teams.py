@@ -126,8 +126,9 @@ def _obstacles(view: View, team: TeamSpec, former: TeamSpec) -> Iterator[str]:
             yield from (f"{item.name}: {text}" for text in rules_of_object(rules, item))
         elif not is_own(team, item.name) and is_new(stack := item.labels.get(STACK, "")):
             yield f"{item.name} is in the stack {quoted(stack)}, but its name is not: remove it"
-    for settings in (*(target.spec for target in view.all(BackupTarget)), *(item.spec for item in view.all(Router))):
-        for noun, name in named_by(settings):
+    of_targets = [named_by(target.spec) for target in view.all(BackupTarget)]
+    for named in (*of_targets, *(named_by(router.spec) for router in view.all(Router))):
+        for noun, name in named:
             if is_own(team, name):
                 yield f"a backup target or the router uses the {noun} {name}: give it one with another name"
     for volume in (volume for volume in view.all(Volume) if is_own(team, volume.spec.name)):

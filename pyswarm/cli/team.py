@@ -1,7 +1,9 @@
 """`team create`, `update`, `ls`, `inspect` and `rm`."""
 
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
+from copy import deepcopy
+from itertools import chain
+from typing import cast
 
 import click
 
@@ -16,6 +18,8 @@ from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.common import api
 
 TEAMS = ApiPath[list[api.Team]]("/pyswarm/teams")
+_Given = tuple[list[str], ...] | int | None
+"""The value of a flag."""
 _SINCE = 6
 """A feature level (core.levels)."""
 _LISTS = {
@@ -60,27 +64,22 @@ _complete = complete_names(TEAMS, lambda item: [item["Spec"]["Name"]])
 _names_argument = click.argument("names", metavar="TEAM [TEAM...]", nargs=-1, required=True, shell_complete=_complete)
 
 
-def _flags(is_update: bool) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    def add(function: Callable[..., None]) -> Callable[..., None]:
-        for flag, (_, _, kind, text) in reversed(_NUMBERS.items()):
-            function = click.option(f"--{flag}", type=kind, help=f"{text}; 0 for none.")(function)
-        for flag, (_, text) in reversed(_LISTS.items()):
-            if is_update:
-                removal = click.option(f"--{flag}-rm", type=options.LIST, multiple=True, help=f"Undo --{flag}.")
-                function = removal(function)
-            function = click.option(f"--{flag}", type=options.LIST, multiple=True, help=f"{text}.")(function)
-        return function
-
-    return add
+def _add_flags(target: click.Command, is_update: bool) -> None:
+    for flag, (_, text) in _LISTS.items():
+        helps = {flag: f"{text}.", f"{flag}-rm": f"Undo --{flag}."} if is_update else {flag: f"{text}."}
+        target.params += (
+            click.Option([f"--{key}"], type=options.LIST, multiple=True, help=helps[key]) for key in helps
+        )
+    for flag, (_, _, kind, text) in _NUMBERS.items():
+        target.params.append(click.Option([f"--{flag}"], type=kind, help=f"{text}; 0 for none."))
 
 
 @command("create", "Create a team. It takes over the objects of its stacks, if they keep its policy.")
 @click.argument("name")
-@_flags(is_update=False)
 @click.pass_obj
-def create(client: Client, name: str, **given: Any) -> None:
+def create(client: Client, /, name: str, **given: _Given) -> None:
     client.require_level(_SINCE, "teams")
-    spec = _changed({"Name": name}, given)
+    spec = _changed(cast("api.TeamSpec", {"Name": name, "Quota": {}, "Limits": {}}), given)
     client.post(f"{TEAMS}/create", spec)
     _report(client, spec, {}, [])
     if not spec["Constraints"]:
@@ -90,35 +89,39 @@ def create(client: Client, name: str, **given: Any) -> None:
 
 @command("update", "Change a team. The flags of lists add items. Running tasks keep their limits.")
 @click.argument("name", metavar="TEAM", shell_complete=_complete)
-@_flags(is_update=True)
 @click.pass_obj
-def update(client: Client, name: str, **given: Any) -> None:
+def update(client: Client, /, name: str, **given: _Given) -> None:
     stored = _details(client, name)
     spec = _changed(stored["Spec"], given)
     client.post(f"{path_to(TEAMS, stored['ID'])}/update", spec, {"version": stored["Version"]["Index"]})
     _report(client, spec, stored["Objects"], stored["Spec"]["Allow"])
 
 
-def _changed(former: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+_add_flags(create, is_update=False)
+_add_flags(update, is_update=True)
+
+
+def _changed(former: api.TeamSpec, given: Mapping[str, _Given]) -> api.TeamSpec:
     """Return a team's spec with the changes of the flags."""
-    spec = {**former, "Quota": dict(former.get("Quota", {})), "Limits": dict(former.get("Limits", {}))}
+    spec = deepcopy(former)
+    lists, numbers = cast("dict[str, list[str]]", spec), cast("dict[str, dict[str, int]]", spec)
+    items = {name: list(chain(*value)) for name, value in given.items() if isinstance(value, tuple)}
     for flag, (key, _) in _LISTS.items():
-        added, removed = ([item for items in given.get(name, ()) for item in items] for name in (flag, f"{flag}_rm"))
-        if unknown := set(removed) - set(former.get(key, ())):
+        old, removed = lists.get(key, []), items.get(f"{flag}_rm", [])
+        if unknown := set(removed) - set(old):
             raise click.ClickException(f"--{flag}-rm: the team has no {min(unknown)}: see `pyswarm team inspect`")
-        spec[key] = list(dict.fromkeys([*(item for item in former.get(key, ()) if item not in removed), *added]))
+        lists[key] = list(dict.fromkeys([*(item for item in old if item not in removed), *items[flag]]))
     if former.get("Stacks") and not spec["Stacks"]:
         raise click.ClickException("a team needs a stack: add another one with --stacks, or remove the team")
-    for key, (least, most) in _DEFAULTS.items():
-        if (quota := given["max_cpus" if key == "NanoCPUs" else "max_memory"]) and not spec["Limits"].get(key):
-            spec["Limits"][key] = min(max(quota // 16, least), most)
-    for flag, (part, key, _, _) in _NUMBERS.items():
-        if (value := given[flag.replace("-", "_")]) is not None:
-            spec[part][key] = value
+    for flag, (part, key, _, _) in _NUMBERS.items():  # quotas come first, so a stated default replaces this one
+        if isinstance(value := given[flag.replace("-", "_")], int):
+            numbers[part][key] = value
+            if value and part == "Quota" and key in _DEFAULTS and not numbers["Limits"].get(key):
+                numbers["Limits"][key] = min(max(value // 16, _DEFAULTS[key][0]), _DEFAULTS[key][1])
     return spec
 
 
-def _report(client: Client, spec: Mapping[str, Any], objects: Mapping[str, list[str]], allowed: list[str]) -> None:
+def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]], allowed: list[str]) -> None:
     """Print the team's name, and what follows from its change. `objects` and `allowed` are from before the change."""
     found = _details(client, spec["Name"])
     print_text(spec["Name"])
@@ -149,8 +152,7 @@ def _limits(limits: api.TaskLimits) -> str:
 
 
 def _row(found: api.TeamDetails) -> Row:
-    used: Mapping[str, Any] = found["Usage"]
-    quota: Mapping[str, Any] = found["Spec"]["Quota"]
+    used, quota = (cast("dict[str, int]", item) for item in (found["Usage"], found["Spec"]["Quota"]))
     amounts = {key: show(used[key]) + (f" / {show(quota[key])}" if quota[key] else "") for _, key, _, show in RESOURCES}
     stacks = ",".join(found["Spec"]["Stacks"])
     return Row(Name=found["Spec"]["Name"], Stacks=stacks, **amounts, Volumes=format_size(found["VolumeBytes"]))
@@ -175,10 +177,9 @@ def inspect(client: Client, names: tuple[str, ...], template: str, pretty: bool)
 
 
 def _pretty(found: api.TeamDetails) -> Iterator[str]:
-    spec: Mapping[str, Any] = found["Spec"]
-    row = _row(found)
+    spec, lists, row = found["Spec"], cast("dict[str, list[str]]", found["Spec"]), _row(found)
     yield f"Name: {spec['Name']}"
-    yield from (f"{key}: {', '.join(spec[key]) or 'none'}" for key, _ in _LISTS.values())
+    yield from (f"{key}: {', '.join(lists[key]) or 'none'}" for key, _ in _LISTS.values())
     yield f"Default limits: {_limits(spec['Limits'])}"
     yield "Usage / quota:"
     yield from (f" {item.noun}: {row[item.key]}" for item in RESOURCES)

@@ -6,9 +6,9 @@ from core.codec import load, unpack_tasks
 from core.model import (
     FailureAction,
     Mount,
-    NetworkChange,
     NetworkReference,
     NetworkSpec,
+    NetworkUpdate,
     ResourceRequirements,
     Resources,
     RunOptions,
@@ -108,9 +108,9 @@ def test_nodes_learn_at_once_that_a_network_has_become_shared() -> None:
     set_team(cluster, team())
     cluster.create(web(networks=(NetworkReference("net", ("db",)),)))
     table, version = NetworkTable(cluster.store, cluster.store.index), cluster.store.index
-    cluster.store.watch(lambda commit: table.observe(cluster.store, commit.events, cluster.store.index))
+    cluster.store.watch(lambda commit: table.observe(cluster.store, commit.events, commit.index))
     set_team(cluster, team("blog", allow=("network:shop_net",)))
-    changes = [load(NetworkChange, data) for data in table.changes_since("net", version, None, "node-0")]
+    changes = load(NetworkUpdate, b"".join(table.changes_since("net", version, None, "node-0"))).changes
     assert [entry.private_names for change in changes for entry in change.services] == [("db",)]
 
 

@@ -93,7 +93,7 @@ async def test_deployer_scales_and_viewer_and_other_websites_are_refused(cluster
         page = deployer.page
         await page.goto(f"{BASE}/service/shop_app")
         await page.get_by_role("button", name="Scale").click()
-        await page.get_by_label("Tasks").fill("2")
+        await page.get_by_role("spinbutton").fill("2")
         await deployer.shows("pyswarm service scale shop_app=2")
         async with page.expect_request("**/change") as sent:
             await page.get_by_role("dialog").get_by_role("button", name="Scale").click()

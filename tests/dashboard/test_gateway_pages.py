@@ -3,7 +3,7 @@
 import base64
 import hashlib
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -12,6 +12,7 @@ import pytest_asyncio
 from aiohttp import web
 from axe_playwright_python.base import AXE_SCRIPT
 from playwright.async_api import Browser, expect
+from structlog.testing import capture_logs
 
 from core.model import User, UserSpec
 from tests.dashboard.gateways import PASSWORD, Hosted, run_hosted
@@ -111,7 +112,8 @@ async def test_buttons_follow_the_role_and_revocation_shows_the_login(browser: B
 
 @pytest.mark.nightly
 async def test_pages_of_a_viewer_are_accessible_and_show_only_the_own_team(browser: Browser, hosted: Hosted):
-    async with profile(browser, hosted) as tab:
+    async with profile(browser, hosted) as tab, AsyncExitStack() as stack:
+        logs = stack.enter_context(capture_logs())
         page = tab.page
         await page.goto("/")
         await tab.shows(LOGIN)
@@ -126,6 +128,7 @@ async def test_pages_of_a_viewer_are_accessible_and_show_only_the_own_team(brows
             assert not [word for word in ("blog", PASSWORD) if word in await page.content()], address
         await expect(page.locator("tbody")).to_contain_text("1 / 10")
         await check_accessibility(page)
+    assert {line["result"] for line in logs if line["event"] == "audit"} == {"ok"}  # no page makes a refused call
 
 
 async def test_provider_login_uses_state_nonce_and_pkce(browser: Browser, tmp_path: Path):

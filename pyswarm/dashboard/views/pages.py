@@ -68,9 +68,12 @@ def reads_for(page: Page, cluster: Cluster) -> list[str]:
 
 
 def image_to_look_up(page: Page, cluster: Cluster) -> str:
-    """Return the image that the page compares with the newest one in its registry, or an empty string."""
+    """Return the image that the page compares with the newest one in its registry, or an empty string.
+
+    Viewers may not ask registries.
+    """
     service = find_service(cluster, page) if page.path[:1] == ("service",) else None
-    return pinned_image(service) if service else ""
+    return pinned_image(service) if service and cluster.may_change(service["Spec"]["Name"]) else ""
 
 
 def usage_query(page: Page, cluster: Cluster, view: View) -> Mapping[str, object] | None:
@@ -140,6 +143,8 @@ def home(context: Context) -> View:
     parts = problem_parts(context)
     if cluster.services:
         parts.append(services_table(context, cluster.services.values()))
+    elif not cluster.may_change(""):
+        parts.append({"kind": "empty", "text": "Your teams have no service yet."})
     else:
         parts.append({"kind": "empty", "text": "No service runs yet. Create one:", "command": _FIRST_SERVICE})
     return {"title": "Services", "area": "services", "parts": [*parts, *risk_parts(context)]}

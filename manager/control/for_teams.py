@@ -53,7 +53,7 @@ from manager.queries.lookup import find_newest_task, find_service
 from manager.state.store import STORED, Event, Kind, Store, View, lookup
 from manager.streams.watch import Changes, Selector
 from manager.teams.rights import Rights
-from manager.teams.visible import Visible
+from manager.teams.visible import Views, Visible
 
 T = TypeVar("T", bound=StoreObject)
 
@@ -75,16 +75,26 @@ class TeamControl:
     """Has a part of `ControlApi`; all other calls raise PermissionDenied.
 
     The user sees the teams in which it has at least the role `least`. So a request for deployers cannot use the objects
-    of a team in which the user is a viewer.
+    of a team in which the user is a viewer. `on_change` gets the name of an object before it is changed.
     """
 
-    def __init__(self, control: ControlApi, store: Store, user_id: str, rights: Rights, least: Access) -> None:
+    def __init__(
+        self,
+        control: ControlApi,
+        store: Store,
+        views: Views,
+        user_id: str,
+        rights: Rights,
+        least: Access,
+        on_change: Callable[[str], None],
+    ) -> None:
         self._control = control
         self._store = store
         self._user_id = user_id
         self._all_rights = rights
         self._rights = rights.at_least(least)
-        self._visible: tuple[int, Visible] | None = None
+        self._views = views
+        self._on_change = on_change
 
     def __getattr__(self, name: str) -> Any:
         if name in ("check_kind", "check_router_image", "complete_since"):
@@ -94,9 +104,7 @@ class TeamControl:
     @property
     def visible(self) -> Visible:
         """What the user sees of this manager's store, without a read barrier."""
-        if self._visible is None or self._visible[0] != self._store.index:
-            self._visible = self._store.index, Visible(self._store, self._rights)
-        return self._visible[1]
+        return self._views.of(self._store, self._rights)
 
     def require(self, *names: str) -> None:
         """Raise PermissionDenied unless the user may change the objects with these names."""
@@ -204,7 +212,9 @@ class TeamControl:
         return await self._control.dry_run_service(spec)
 
     async def update_service(self, service_id: str, version: int, spec: ServiceSpec, *more: Any) -> Service:
-        return await self._control.update_service(await self._changed_id(Service, service_id), version, spec, *more)
+        own_id = await self._changed_id(Service, service_id)
+        self.require(spec.name)
+        return await self._control.update_service(own_id, version, spec, *more)
 
     async def rollback_service(self, service_id: str, *more: Any) -> Service:
         return await self._control.rollback_service(await self._changed_id(Service, service_id), *more)
@@ -277,7 +287,8 @@ class TeamControl:
         await self._control.tag_image(await self._changed_id(Image, image_id), tag, labels)
 
     async def remove_image(self, ref: str) -> None:
-        await self._control.remove_image((await self._find(lambda view: find_image(view, ref))).id)
+        image = await self._find(lambda view: find_image(view, ref))
+        await self._control.remove_image(await self._changed_id(Image, image.id))
 
     async def _find(self, find: Callable[[View], T]) -> T:
         """Return what `find` finds. Raise PermissionDenied instead of NotFound if a lower role shows the object."""
@@ -286,7 +297,7 @@ class TeamControl:
         except NotFound:
             if self._rights != self._all_rights:
                 with suppress(NotFound):
-                    item = find(Visible(self._store, self._all_rights).view)
+                    item = find(self._views.of(self._store, self._all_rights).view)
                     raise self._refusal(STORED[type(item)].shown_name(item)) from None
             raise
 
@@ -297,6 +308,7 @@ class TeamControl:
         """Return the id of an object that the user may change. Those that an admin shares are only visible."""
         item: Any = await self._find(lambda view: lookup(view, kind, ref))
         self.require(item.spec.name)
+        self._on_change(item.spec.name)
         return str(item.id)
 
     def _require_stack(self, stack: str) -> None:
@@ -323,16 +335,21 @@ class TeamControl:
         return list(filter(None, map(self.visible.shown, items)))
 
     def _own(self, findings: Iterable[Finding]) -> list[Finding]:
-        return [
-            replace(finding, services=tuple(filter(self._rights.role_for, finding.services)))
-            for finding in findings
-            if finding.code not in _OF_HOSTS
-        ]
+        return own_findings(self._rights, findings)
 
     def _own_changes(self, changes: Changes) -> Changes:
         shown = self.visible.shown
         events = (Event(kind, item, old and shown(old)) for kind, new, old in changes.events if (item := shown(new)))
         return Changes(changes.version, changes.at, tuple(events))
+
+
+def own_findings(rights: Rights, findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings about a user's own objects without what names those of others."""
+    return [
+        replace(finding, services=tuple(filter(rights.role_for, finding.services)))
+        for finding in findings
+        if finding.code not in _OF_HOSTS
+    ]
 
 
 def _public(item: T) -> T:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cached_property, lru_cache
 from typing import Any, TypeVar, cast
 
 from core.model import (
@@ -38,7 +39,7 @@ from core.settings.teams import Access, stack_of
 from core.settings.volumes import BACKUP_BEFORE
 from manager.queries.releases import Specs, packed, unpacked
 from manager.routing.certificates.keeper import names_needed_by
-from manager.state.store import STORED, View
+from manager.state.store import STORED, Store, View
 from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import without_client_secret, without_private_keys
 from manager.state.store.tables import Tables
@@ -49,19 +50,31 @@ HIDDEN = "(hidden)"
 
 
 class Visible:
-    """`view` is a copy of what a user with `rights` sees of `store`."""
+    """What a user with `rights` sees of one state of `store`."""
 
     def __init__(self, store: View, rights: Rights) -> None:
+        self._store = store
         self._rights = rights
         self._shared = {item for team, _ in rights.teams for item in team.allow}
-        services = [service for service in store.services() if rights.role_for(service.spec.name)]
-        self._certificates = {ROOT}.union(*map(names_needed_by, services))
+        self._task_specs: dict[tuple[str, int], TaskSpec] = {}
+
+    @cached_property
+    def view(self) -> View:
+        """A copy, which does not change."""
+        store, tables = self._store, Tables()
         items: list[Any] = [item for kind in STORED if kind not in (Service, Task) for item in store.all(kind)]
-        items += (item for service in services for item in (service, *store.tasks_of_service(service.id)))
-        tables = Tables()
+        items += (item for service in self._services for item in (service, *store.tasks_of_service(service.id)))
         for item in filter(None, map(self.shown, items)):
             tables.put(item)
-        self.view = View(tables)
+        return View(tables)
+
+    @cached_property
+    def _services(self) -> list[Service]:
+        return [service for service in self._store.services() if self._rights.role_for(service.spec.name)]
+
+    @cached_property
+    def _certificates(self) -> set[str]:
+        return {ROOT}.union(*map(names_needed_by, self._services))
 
     def role_for(self, item: StoreObject) -> Access:
         """Return the user's role in the team that owns the object."""
@@ -78,10 +91,19 @@ class Visible:
         """Return the object as the user may see it, or None."""
         role = self.role_for(item)
         if isinstance(item, Task) and role:
-            item = changed(item, log_driver=_log_driver(item.log_driver))  # it is the cluster's
+            return cast(T, self._task(item, role))
         if role >= Access.DEPLOYER:
             return item
         return cast("T | None", _for_viewers(item) if role else self._of_no_team(item))
+
+    def _task(self, task: Task, role: Access) -> Task:
+        """Hide the options of the cluster's log driver. Many tasks share a spec, so hide its values only once."""
+        task = changed(task, log_driver=_log_driver(task.log_driver)) if task.log_driver else task
+        if role >= Access.DEPLOYER:
+            return task
+        if (key := (task.service_id, task.spec_version)) not in self._task_specs:
+            self._task_specs[key] = _task_spec(task.spec)
+        return changed(task, spec=self._task_specs[key])
 
     def _of_no_team(self, item: StoreObject) -> StoreObject | None:
         match item:
@@ -119,6 +141,23 @@ class Visible:
         return Node(node.id, node.meta, node.spec, description, node.status, node.role, node.manager, volumes=volumes)
 
 
+class Views:
+    """Lets all requests with the same rights share one `Visible` for each state of a store."""
+
+    def __init__(self) -> None:
+        self._state: tuple[Store, int] | None = None
+        self._known: dict[tuple[tuple[str, Access], ...], Visible] = {}
+
+    def of(self, store: Store, rights: Rights) -> Visible:
+        if self._state != (store, store.index):
+            self._state, self._known = (store, store.index), {}
+        if (key := tuple((team.name, role) for team, role in rights.teams)) not in self._known:
+            # A stream keeps the rights with which it began, but the teams' settings must be those of this state.
+            teams = tuple((team.spec, role) for name, role in key if (team := store.named(Team, name)))
+            self._known[key] = Visible(store, Rights(teams=teams))
+        return self._known[key]
+
+
 def _cluster(cluster: Cluster) -> Cluster:
     """Return what clients need for a deployment, without keys and join tokens."""
     kept = ("name", "task_history_limit", "volume_placement", "image_cache", "encrypt_networks", "log_limit")
@@ -139,17 +178,19 @@ def _for_viewers(item: StoreObject) -> StoreObject:
     match item:
         case Service():
             return changed(item, spec=_spec(item.spec), previous_spec=item.previous_spec and _spec(item.previous_spec))
-        case Task():
-            return changed(item, spec=_task_spec(item.spec))
         case Secret() | Config():
             return with_data(item, b"")
         case Volume():
             spec = replace(item.spec, labels=_labels(item.spec.labels))
             return changed(item, spec=spec, mount_labels=_labels(item.mount_labels))
         case Release() if item.specs:
-            parts = ({name: _spec(spec) for name, spec in part.items()} for part in unpacked(item.specs))
-            return changed(item, specs=packed(Specs(*parts)))
+            return changed(item, specs=_packed_specs(item.specs))
     return item
+
+
+@lru_cache(maxsize=256)
+def _packed_specs(data: bytes) -> bytes:
+    return packed(Specs(*({name: _spec(spec) for name, spec in part.items()} for part in unpacked(data))))
 
 
 def _spec(spec: ServiceSpec) -> ServiceSpec:

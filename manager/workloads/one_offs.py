@@ -22,11 +22,13 @@ from core.model import (
 from core.settings import paths
 from core.settings.labels import STACK
 from core.settings.one_offs import LEASE_SECONDS, OF_STACK, ONE_OFF, SINCE, TERMINAL
+from core.settings.teams import stack_of
 from core.settings.volumes import Sharing, settings_of
 from manager.queries.bindings import present, tasks_using
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_live, is_running, satisfies
+from manager.queries.teams import team_of
 from manager.state.store import Event, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers
@@ -61,7 +63,8 @@ def one_off_spec(view: View, spec: ServiceSpec, suffix: str, size: Sequence[int]
         else placement,
         networks=tuple(replace(network, aliases=(), address="") for network in spec.task.networks),
     )
-    ending = f"-run-{suffix}"
+    is_stacks_name = stack_of(spec.name) == spec.name.lower() and team_of(view, spec.name)
+    ending = f"_run-{suffix}" if is_stacks_name else f"-run-{suffix}"  # the job must stay in the team
     job = ServiceSpec(
         name=spec.name[: MAX_SERVICE_NAME - len(ending)] + ending,
         labels=labels,

@@ -15,15 +15,19 @@ from manager.control import ControlApi
 from manager.control.api import Filters
 from manager.diagnosis import Code, Finding, RouteCheck, ServiceStatus
 from manager.diagnosis.cluster import completed, of_managers
+from manager.state.store import View
 
 _SERVICES_PER_STEP = 100
 _OF_NODES = (Code.HOST, Code.DAEMON)
 
 
-async def findings_of(cluster: ControlApi, services: Filters) -> tuple[list[Finding], list[Finding]]:
+async def findings_of(
+    cluster: ControlApi, services: Filters, whole: View | None = None
+) -> tuple[list[Finding], list[Finding]]:
     """Return the findings about other objects, and those about services and their routes.
 
-    With the filters `service` or `stack`, return only what concerns these services.
+    With the filters `service` or `stack`, return only what concerns these services. `whole` is the store, if `cluster`
+    shows only a part of it.
     """
     statuses = await cluster.service_statuses(services)
     names, found = {service.spec.name for service, _ in statuses}, await cluster.object_findings()
@@ -32,7 +36,8 @@ async def findings_of(cluster: ControlApi, services: Filters) -> tuple[list[Find
     else:
         found = [*found, *of_managers(await cluster.list_nodes({"role": ["manager"]}))]
     # In the whole list, the nodes have these findings themselves.
-    return found, [item for item in await _of_services(cluster, statuses) if services or item.code not in _OF_NODES]
+    own = await _of_services(cluster, statuses, whole)
+    return found, [item for item in own if services or item.code not in _OF_NODES]
 
 
 async def routing_of(control: ControlApi, services: Iterable[Service]) -> RoutingStatus:
@@ -51,13 +56,15 @@ async def autoscaling_of(control: ControlApi, services: Iterable[Service]) -> li
     return []
 
 
-async def _of_services(cluster: ControlApi, statuses: Sequence[tuple[Service, ServiceStatus]]) -> list[Finding]:
+async def _of_services(
+    cluster: ControlApi, statuses: Sequence[tuple[Service, ServiceStatus]], whole: View | None
+) -> list[Finding]:
     services, found = [service for service, _ in statuses], list[Finding]()
     routing, autoscaling = await routing_of(cluster, services), await autoscaling_of(cluster, services)
     view, now = await cluster.read_state()
     for start in range(0, len(statuses), _SERVICES_PER_STEP):
         await asyncio.sleep(0)
-        routes = RouteCheck(view, routing, now)
+        routes = RouteCheck(whole or view, routing, now)
         for service, status in statuses[start : start + _SERVICES_PER_STEP]:
             own = completed(service, status.findings, routes, autoscaling, now)
             found += (replace(item, services=(service.spec.name,)) for item in own)

@@ -38,6 +38,7 @@ from manager.queries.tasks import is_dead
 from manager.state.store import Transaction, View
 from manager.storage.volumes import commands
 
+_MOST_SLOTS = 100
 _SHORTEST, _LONGEST = 60 * SECOND, 365 * 24 * 3600 * SECOND
 
 
@@ -76,6 +77,8 @@ def _volumes(stack: str, specs: Iterable[ServiceSpec]) -> tuple[set[str], set[st
     own, others = set[str](), set[str]()
     for service in (Service(spec=spec) for spec in specs):
         slots = count_of(service.spec) if any(item.is_per_slot for item in mounted_by(service, 1)) else 1
+        if slots > _MOST_SLOTS:
+            raise InvalidArgument(f"with a ttl, at most {_MOST_SLOTS} replicas of a service can have their own volumes")
         for item in (item for slot in range(1, slots + 1) for item in mounted_by(service, slot)):
             (own if is_in_stack(stack, item.name, item.labels) else others).add(item.name)
     return own - others, others

@@ -124,7 +124,7 @@ def why_no_target(view: View, name: str) -> str:
     target = view.named(BackupTarget, name)
     if target is None:
         return f"the backup target {name} does not exist: run `pyswarm volume target create {name} URL --secret SECRET`"
-    if view.secret_by_name(target.spec.secret) is None:
+    if target.spec.secret and view.secret_by_name(target.spec.secret) is None:  # teams do not see its name
         return f"the secret {target.spec.secret} of the backup target {name} does not exist: create it"
     return ""
 

@@ -1,6 +1,7 @@
 """The application of the socket to which the gateway connects its clients."""
 
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, cast
 
 from aiohttp import web
@@ -10,6 +11,7 @@ from core.errors import PermissionDenied, Unauthenticated
 from core.settings.teams import Access
 from manager.control.for_teams import TeamControl
 from manager.state.store import Store
+from manager.teams.visible import Views
 from pyswarm.daemon.access import logins
 from pyswarm.daemon.access.logins import SESSIONS, Sessions
 from pyswarm.daemon.access.oidc import OIDC_ROUTES
@@ -19,6 +21,7 @@ from pyswarm.daemon.access.team_node import TeamEngine, TeamNode, Uploads
 from pyswarm.daemon.api.app import Dispatcher, application
 from pyswarm.daemon.api.endpoints import CANCELLED_WITH_CLIENT, ROUTER
 from pyswarm.daemon.api.start_endpoints import Route, router_of
+from pyswarm.daemon.http.audit import note
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW, Caller
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.node_api import NodeApi
@@ -73,6 +76,7 @@ class _UsersDispatcher(Dispatcher):
         self.node, self.engine = _PerRequest(), _PerRequest()
         self._whole = node
         self._uploads: Uploads = {}
+        self._views = Views()
         self._login_router, self._own_router = router_of(LOGIN_ROUTES), router_of(OWN_ROUTES)
         self._team_router = router_of(TEAM_ROUTES)
         self._cancelled_with_client = (*CANCELLED_WITH_CLIENT, call_container, call_command)
@@ -107,5 +111,5 @@ class _UsersDispatcher(Dispatcher):
         control, store = self._whole.control(), self._whole.view()
         assert isinstance(store, Store)
         request[WHOLE_VIEW] = store
-        own = TeamControl(control, store, caller.user_id, caller.rights, least)
+        own = TeamControl(control, store, self._views, caller.user_id, caller.rights, least, partial(note, request))
         return TeamNode(self._whole, own, caller, self._uploads)

@@ -60,6 +60,8 @@ _HANDLERS: Mapping[str, Handler] = {
     **dict.fromkeys(_CONTAINER_CALLS, own.call_container),
     **dict.fromkeys(_COMMAND_CALLS, own.call_command),
     "GET /distribution/{ref:.+}/json": own.look_up_image,
+    "POST /pyswarm/services/check": own.check_services,
+    "POST /pyswarm/networks/check": own.check_network,
     "GET /networks/{ref}": own.inspect_network,
     "POST /networks/create": own.create_network,
     "DELETE /networks/{ref}": own.remove_network,

@@ -4,17 +4,18 @@ The engine gets only requests that are built anew here, so it cannot read one di
 """
 
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 from urllib.parse import urlencode
 
 from aiohttp import web
-from manager.teams.policy import check_image
 
 from core.docker.images import is_image_name
 from core.errors import InvalidArgument, NotFound, PermissionDenied
 from core.model import Task
+from manager.control.for_teams import TeamControl
+from manager.teams.policy import check_image
 from pyswarm.common.http import as_json, json_response, parse_json, read_body
-from pyswarm.daemon.api.handlers import networks
+from pyswarm.daemon.api.handlers import networks, services
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, new_request_id
@@ -60,7 +61,18 @@ async def call_container(request: web.Request) -> web.StreamResponse:
         if (seen := find_task(request[WHOLE_VIEW], ref)) and request[CALLER].rights.role_for(seen.service_name):
             await control(request).get_object(Task, seen.id)  # raises the refusal for a viewer
         raise NotFound(f"No such container: {ref}")
-    return await forward(await _remote(request, task, is_exec=False))
+    remote = await _remote(request, task, is_exec=False)
+    return await (_inspect(remote) if remote.call.action == "json" else forward(remote))
+
+
+async def _inspect(remote: Remote) -> web.Response:
+    """Return the engine's description without the log driver's options, which may be the cluster's or the engine's."""
+    async with remote.open() as stream:
+        status = (await stream.receive()).response.status
+        found: Any = parse_json(b"".join([data async for data in stream.data()]), "the engine's response")
+    if log := found.get("HostConfig", {}).get("LogConfig"):
+        log["Config"] = {}
+    return json_response(found, status)
 
 
 async def call_command(request: web.Request) -> web.StreamResponse:
@@ -90,6 +102,19 @@ async def look_up_image(request: web.Request) -> web.StreamResponse:
     check_image(request[WHOLE_VIEW], name)
     headers = [(key, value) for key, value in request.headers.items() if key.lower() == "x-registry-auth"]
     return await image_in_registry(request, request.app[WHOLE_ENGINE], f"/distribution/{name}/json", headers)
+
+
+async def check_services(request: web.Request) -> web.Response:
+    """Check specs of the user's own services."""
+    specs = body if isinstance(body := await read_body(request), list) else []
+    cast(TeamControl, control(request)).require(*(Fields(spec).text("Name") for spec in specs))
+    return await services.check(request)
+
+
+async def check_network(request: web.Request) -> web.Response:
+    """Check the spec of one of the user's own networks."""
+    cast(TeamControl, control(request)).require(Fields(await read_body(request)).text("Name"))
+    return await networks.check(request)
 
 
 async def inspect_network(request: web.Request) -> web.StreamResponse:

@@ -1,18 +1,20 @@
 """The node as a user sees it who is no admin. Each class has a part of an interface, and refuses the rest."""
 
-from collections.abc import AsyncIterable, AsyncIterator, Mapping
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from time import monotonic
 from typing import Any, NoReturn
 
-from manager.teams.policy import violations_of_task
-
 from core.errors import NotFound, PermissionDenied, ResourceExhausted
+from core.ids import new_id
 from core.model import Image, Task
 from core.settings.teams import Access
+from core.transport.streams import Stream
 from manager.control.for_teams import AdminsOnly, TeamControl
 from manager.state.store import View
+from manager.teams.policy import violations_of_task
+from manager.teams.visible import HIDDEN
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from pyswarm.daemon.http.caller import Caller
 from pyswarm.daemon.node_api import LocalNode, NodeApi
@@ -83,17 +85,21 @@ class _Streams(_Refusing):
 
     @asynccontextmanager
     async def open(self, node_id: str, request: StreamRequest) -> AsyncIterator[Any]:
+        show: Callable[[Stream], object] | None = None
         match request.WhichOneof("kind"):
             case "engine_call":
                 self._check_entry(self._task(request.engine_call.task_id))
             case "port_connection":
                 self._check_entry(self._task(request.port_connection.task_id))
             case "facts":
-                self._task(request.facts.task_id)
-            case kind if kind != "usage":
+                if self._control.visible.role_for(self._task(request.facts.task_id)) < Access.DEPLOYER:
+                    show = _ViewersFacts
+            case "usage":
+                show = self._own_usage
+            case _:
                 raise AdminsOnly("do this")
         async with self._node.streams().open(node_id, request) as stream:
-            yield self._own_usage(stream) if request.HasField("usage") else stream
+            yield show(stream) if show else stream
 
     def _task(self, task_id: str) -> Task:
         if (task := self._control.visible.view.task(task_id)) is None:
@@ -115,6 +121,19 @@ class _Streams(_Refusing):
             own.usage.services.extend(item for item in frame.usage.services if view.service(item.id))
             own.usage.tasks.extend(item for item in frame.usage.tasks if view.service(item.service_id))
             yield own
+
+
+class _ViewersFacts:
+    """A stream whose facts lack the command of the health check."""
+
+    def __init__(self, stream: Stream) -> None:
+        self._stream = stream
+
+    async def receive(self) -> StreamFrame:
+        frame = await self._stream.receive()
+        if len(frame.facts.health_test) > 1:
+            frame.facts.health_test[:] = ("CMD-SHELL", HIDDEN)
+        return frame
 
 
 class _Blobs(_Refusing):
@@ -142,24 +161,32 @@ class _Blobs(_Refusing):
     async def write(self, digest: str, chunks: AsyncIterable[bytes], limit: int) -> None:
         for key in [key for key, (_, at) in self._uploads.items() if monotonic() - at > _UPLOAD_SECONDS]:
             del self._uploads[key]
-        await self._store.write(digest, self._counted(chunks), limit)
+        unfinished = self._caller.user_id, new_id()
+        try:
+            await self._store.write(digest, self._counted(chunks, unfinished), limit)
+        finally:
+            self._uploads.pop(unfinished, None)
         self._uploads[self._caller.user_id, digest] = self._store.size(digest) or 0, monotonic()
 
-    async def _counted(self, chunks: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+    async def _counted(self, chunks: AsyncIterable[bytes], key: tuple[str, str]) -> AsyncIterator[bytes]:
         """Yield the chunks while the user's uploads that are in no image fit into the quota for images."""
         quotas = [team.quota.image_bytes for team, _ in self._caller.rights.at_least(Access.DEPLOYER).teams]
-        used = sum(
-            size
-            for (user_id, digest), (size, _) in self._uploads.items()
-            if user_id == self._caller.user_id and not self._view.find(Image, "blob", digest)
-        )
+        received = 0
         async for chunk in chunks:
-            if all(quotas) and (used := used + len(chunk)) > sum(quotas):
+            self._uploads[key] = (received := received + len(chunk)), monotonic()
+            if all(quotas) and self._loose_bytes() > sum(quotas):
                 raise ResourceExhausted(
                     "your uploads of the last hour are larger than your team's quota for images: an admin can raise "
                     "it with `pyswarm team update`"
                 )
             yield chunk
+
+    def _loose_bytes(self) -> int:
+        return sum(
+            size
+            for (user_id, digest), (size, _) in self._uploads.items()
+            if user_id == self._caller.user_id and not self._view.find(Image, "blob", digest)
+        )
 
     def _is_own(self, digest: str) -> bool:
         return (self._caller.user_id, digest) in self._uploads or bool(self._view.find(Image, "blob", digest))

@@ -13,6 +13,7 @@ from core.settings.teams import Access
 from manager.state.store import STORED
 from pyswarm.daemon.access.roles import ROLES
 from pyswarm.daemon.api import endpoints
+from tests.api.gateway.calls import call
 from tests.support.data.pushes import build_of
 from tests.support.gateway import RunningGateway
 
@@ -46,11 +47,6 @@ ADMINS_ONLY = re.compile(
 def example(path: str, ref: str = "x") -> str:
     path = path.replace("{stack}", ref).replace("{number}", "2").replace("{digest}", "sha256:" + "0" * 64)
     return re.sub(r"\{[^}]*\}", ref, path)
-
-
-async def call(session: aiohttp.ClientSession, method: str, path: str, body: object = None) -> tuple[int, str]:
-    async with session.request(method, path, json=body) as response:
-        return response.status, await response.text(errors="replace")
 
 
 @pytest.fixture

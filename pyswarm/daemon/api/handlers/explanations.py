@@ -10,6 +10,7 @@ from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.findings import autoscaling_of, findings_of, routing_of
+from pyswarm.daemon.http.caller import WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
 from pyswarm.daemon.http.response import list_response
@@ -28,7 +29,7 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
     if {key: list(values) for key, values in wanted.items()} == {"code": [Code.TTL]}:  # a fast path for `stack ls`
         return await list_response(request, list(of_expiries(*await cluster.read_state())), show_finding)
     of_services = {key: values for key in ("service", "stack") if (values := wanted.get(key))}
-    found, own = await findings_of(cluster, of_services)
+    found, own = await findings_of(cluster, of_services, request.get(WHOLE_VIEW))
     inspected = await with_diagnostics(own, cluster, request.app[NODE].streams())
     return await list_response(request, list(filter(matches, merged([*found, *inspected]))), show_finding)
 

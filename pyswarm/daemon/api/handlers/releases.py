@@ -10,6 +10,7 @@ from core.errors import NotFound
 from core.model import Release, ReleaseRequest, Service
 from core.settings.releases import Outcome, Progress, State
 from core.units import format_size
+from manager.control.for_teams import own_findings
 from manager.control.releases.progress import Judge, Verdict
 from manager.diagnosis import Finding, in_order, of_task
 from manager.queries.releases import (
@@ -91,6 +92,8 @@ async def inspect(request: web.Request) -> web.Response:
     elif release.state == State.SUCCEEDED:
         verdicts = {member.name: Verdict(Progress.DONE) for member in changed_services(release)}
     found = {name: _findings(view, release, name, verdict, now) for name, verdict in verdicts.items()}
+    if WHOLE_VIEW in request:
+        found = {name: own_findings(request[CALLER].rights, items) for name, items in found.items()}
     parts = await asyncio.gather(*(_progress(request, verdicts[name], found[name]) for name in verdicts))
     return json_response(_shown(view, release, dict(zip(verdicts, parts, strict=True)), flag(request, "specs")))
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.unattended.shop import GATEWAY, add_target, create, fingerprint, status
+from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create, fingerprint, status
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.stored_images import push, runnable
 from tests.support.lab.volumes import volumes

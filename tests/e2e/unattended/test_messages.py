@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from core.linux.filesystems import space_of
-from tests.e2e.unattended.shop import GATEWAY, add_target, create
+from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import power_on, volumes
 from tests.support.servers.pebble import run_pebble

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from core.linux.filesystems import space_of
-from tests.e2e.unattended.shop import create, status
+from tests.e2e.unattended.cluster_actions import create, status
 from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 

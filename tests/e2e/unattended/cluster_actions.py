@@ -1,4 +1,4 @@
-"""Helpers for the tests of a cluster that nobody watches."""
+"""Creates services and backup targets on a cluster of the lab, reads its status, and replaces its hosts."""
 
 import hashlib
 import json

@@ -54,8 +54,9 @@ UPDATES_PER_S = 250.0
 
 
 class _Node:
-    def __init__(self, manager: Manager, engine_url: str) -> None:
+    def __init__(self, manager: Manager, engine_url: str, streams: Streams) -> None:
         self._manager = manager
+        self._streams = streams
         self.engine_url = engine_url
 
     def control(self) -> ControlApi:
@@ -68,7 +69,7 @@ class _Node:
         return LocalNode(state="active", is_manager=True)
 
     def streams(self) -> Streams:
-        return self._manager.streams
+        return self._streams
 
     def networks(self) -> tuple[()]:
         return ()
@@ -82,7 +83,10 @@ class _Node:
 
 @asynccontextmanager
 async def serve_api(
-    manager: Manager, engine_url: str = "unix:///run/no-engine-here.sock", routes: Sequence[web.RouteDef] = ()
+    manager: Manager,
+    engine_url: str = "unix:///run/no-engine-here.sock",
+    routes: Sequence[web.RouteDef] = (),
+    streams: Streams | None = None,
 ) -> AsyncIterator[Path]:
     """Serve the API and `routes`. Yield the path of the socket."""
     constant = b""
@@ -90,7 +94,7 @@ async def serve_api(
     async def respond(request: web.Request) -> web.Response:
         return web.Response(body=constant, headers={"Content-Type": "application/json"})
 
-    app = make_app(_Node(manager, engine_url))  # type: ignore[arg-type]
+    app = make_app(_Node(manager, engine_url, streams or manager.streams))  # type: ignore[arg-type]
     app.router.add_routes([web.get("/constant", respond), *routes])
     with TemporaryDirectory() as folder:
         path = Path(folder) / "api.sock"

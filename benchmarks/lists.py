@@ -35,6 +35,7 @@ from benchmarks.api import serve_api
 from benchmarks.fleet import PORT, LoopWatch
 from benchmarks.report import publish, report_progress
 from core.clock import SteadyClock
+from core.errors import Unavailable
 from core.event_loop import run_on_event_loop
 from core.ids import new_id
 from core.interpreter import tune_interpreter
@@ -63,6 +64,7 @@ from manager.ca import new_cluster
 from manager.server.config import Bootstrap, ManagerConfig
 from manager.server.manager import Manager
 from manager.state.store import Transaction
+from manager.streams.node_streams import Streams
 
 REPLICAS = 100
 LARGE = "large"
@@ -183,8 +185,12 @@ async def serving(manager: Manager) -> AsyncIterator[Path]:
         longest, watch.longest = watch.longest, 0.0
         return web.json_response({"cpu": time.process_time(), "longest_hold_ms": longest})
 
+    async def refuse(*_: object) -> None:
+        raise Unavailable("the node has no agent")  # else `status` would wait for each node until its timeout
+
+    streams = Streams(manager.store, refuse, "")
     try:
-        async with serve_api(manager, routes=[web.get("/meter", meter)]) as path:
+        async with serve_api(manager, routes=[web.get("/meter", meter)], streams=streams) as path:
             yield path
     finally:
         watch.stop()

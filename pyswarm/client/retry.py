@@ -1,4 +1,4 @@
-"""Repeats a failed request while a command waits for the cluster to complete a change."""
+"""Repeats requests while a command waits for the cluster to complete a change."""
 
 import time
 from collections.abc import Callable
@@ -9,6 +9,8 @@ from pyswarm.client.errors import UNAVAILABLE, ApiError, CannotConnect, Operatio
 
 INTERVAL = 0.2
 """Seconds between two requests."""
+_CHECK_INTERVAL = 1.0
+"""Seconds between two checks of `wait_until`, which may run commands through SSH."""
 _TIMEOUT = 30.0
 """The maximum time for retries, in seconds."""
 RESTART_TIMEOUT = 300.0
@@ -45,6 +47,26 @@ def across_restarts(
                 warn(f"Waiting for the daemon: {reason_in(error)}".splitlines()[0])
                 has_warned = True
         time.sleep(INTERVAL)
+
+
+def wait_until(failure: str, why_not: Callable[[], str], timeout: float = RESTART_TIMEOUT, stable: int = 1) -> None:
+    """Wait until `why_not` has returned no reason, and raised no error, `stable` times in a row.
+
+    Unlike `with_retries`, it goes on after any PyswarmError, such as a refused login during a reboot. After `timeout`
+    seconds, raise OperationFailed with `failure` and the last reason.
+    """
+    end, good = time.monotonic() + timeout, 0
+    while True:
+        try:
+            reason = why_not()
+        except PyswarmError as error:
+            reason = reason_in(error)
+        good = 0 if reason else good + 1
+        if good >= stable:
+            return
+        if reason and time.monotonic() > end:
+            raise OperationFailed(f"{failure} after {timeout:.0f} s: {reason}")
+        time.sleep(_CHECK_INTERVAL)
 
 
 def is_temporary(error: PyswarmError) -> bool:

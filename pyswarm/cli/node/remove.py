@@ -18,9 +18,10 @@ from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.contexts import Contexts
 from pyswarm.client.errors import fail_if
-from pyswarm.client.hosts.node_host import NodeHost, wait_until
+from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.paths import stored_paths
+from pyswarm.client.retry import wait_until
 from pyswarm.client.ssh.address import SshAddress, parse_address
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api

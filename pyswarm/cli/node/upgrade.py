@@ -23,8 +23,9 @@ from pyswarm.cli.service.rebalance import rebalance
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.hosts.install import check_upgradable, read_package
-from pyswarm.client.hosts.node_host import NodeHost, wait_until
+from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.paths import stored_paths
+from pyswarm.client.retry import wait_until
 from pyswarm.client.ssh.address import parse_address
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api

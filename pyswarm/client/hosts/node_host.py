@@ -1,21 +1,17 @@
 """The host of a node, reached through SSH: its upgrade, its reboot, and the waiting for their results."""
 
 import json
-import time
-from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
-from core.errors import PyswarmError
-from pyswarm.client.errors import OperationFailed, reason_in
+from pyswarm.client.errors import OperationFailed
 from pyswarm.client.hosts import install
 from pyswarm.client.hosts.facts import SURVEY, parse_facts
 from pyswarm.client.hosts.shell import AskPassword, root_shell
+from pyswarm.client.retry import wait_until
 from pyswarm.client.ssh.address import SshAddress
 
-TIMEOUT = 300.0
 REBOOT_TIMEOUT = 900.0
-_POLL = 1.0
-"""In seconds, like the timeouts."""
+"""In seconds."""
 _BOOT = "cat /proc/sys/kernel/random/boot_id; cut -d ' ' -f 22 /proc/1/stat"
 """A system container keeps the kernel's boot id, but its first process gets a new start time."""
 
@@ -75,22 +71,3 @@ class NodeHost:
     def _log_in(self) -> None:
         self._login.close()
         self.shell = self._login.enter_context(root_shell(self.address, self._ask_password))
-
-
-def wait_until(failure: str, why_not: Callable[[], str], timeout: float = TIMEOUT, stable: int = 1) -> None:
-    """Wait until `why_not` has returned no reason, and raised no error, `stable` times in a row.
-
-    After `timeout` seconds, raise OperationFailed with `failure` and the last reason.
-    """
-    end, good = time.monotonic() + timeout, 0
-    while True:
-        try:
-            reason = why_not()
-        except PyswarmError as error:
-            reason = reason_in(error)
-        good = 0 if reason else good + 1
-        if good >= stable:
-            return
-        if reason and time.monotonic() > end:
-            raise OperationFailed(f"{failure} after {timeout:.0f} s: {reason}")
-        time.sleep(_POLL)

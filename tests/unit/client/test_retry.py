@@ -3,12 +3,13 @@ import pytest
 from pyswarm.client import retry
 from pyswarm.client.connection import Client
 from pyswarm.client.errors import ApiError, OperationFailed
-from pyswarm.client.retry import across_restarts, with_retries
+from pyswarm.client.retry import across_restarts, wait_until, with_retries
 
 
 @pytest.fixture(autouse=True)
 def no_pause(monkeypatch):
     monkeypatch.setattr(retry, "INTERVAL", 0)
+    monkeypatch.setattr(retry, "_CHECK_INTERVAL", 0)
 
 
 def test_error_about_a_missing_daemon_ends_with_the_given_advice(monkeypatch):
@@ -51,3 +52,14 @@ def test_long_outage_is_reported_once_and_outlasts_the_short_limit(monkeypatch):
     no_leader, warnings = ApiError(503, "the cluster has no leader\nmore"), []
     assert across_restarts(answering(no_leader, no_leader, "service"), "", warnings.append) == "service"
     assert warnings == ["Waiting for the daemon: the cluster has no leader"]
+
+
+def test_wait_ends_after_enough_successes_in_a_row():
+    check = answering("", OperationFailed("the login has failed"), "", "it is down", "", "", "one too many")
+    wait_until("m1 is not healthy", check, stable=2)
+    assert check() == "one too many"
+
+
+def test_wait_fails_with_the_last_reason():
+    with pytest.raises(OperationFailed, match=r"^m1 is not healthy after 0 s: node m1 not found$"):
+        wait_until("m1 is not healthy", answering(ApiError(404, "node m1 not found")), timeout=0)

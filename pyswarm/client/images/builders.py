@@ -5,7 +5,6 @@ import json
 import os
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -14,6 +13,7 @@ from core.docker.oci import Descriptor, architecture_name
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.executors import DOCKER, executor_of
 from pyswarm.client.connection import Client
+from pyswarm.client.errors import reason_in, unless_not_found
 from pyswarm.client.images.inputs import Inputs, read_small_file
 from pyswarm.client.images.local import send_local_image
 from pyswarm.client.images.upload import Progress, send_missing, stored_sizes
@@ -46,9 +46,10 @@ class Builder(Protocol):
 class ClientBuilder:
     place = "with this machine's Docker Engine"
 
-    def __init__(self, client: Client, start_progress: Callable[[], Progress]) -> None:
+    def __init__(self, client: Client, start_progress: Callable[[], Progress], warn: Callable[[str], None]) -> None:
         self._client = client
         self._start_progress = start_progress
+        self._warn = warn
         self._docker = Docker(os.environ)
 
     @property
@@ -62,12 +63,21 @@ class ClientBuilder:
             image_id = self._docker.build(recipe, inputs.sources, inputs.tags, output)
         finally:
             if not self._client.is_remote:  # this machine's engine is then that of a node
-                with suppress(PyswarmError):  # a daemon before version 0.4 lacks the call
-                    self._client.post(f"{BUILDS}/local", {"Seconds": time.monotonic() - begin})
+                self._record(time.monotonic() - begin)
         if known is None or image_id in known:
             return Built(image_id, [])
         progress, sizes = self._start_progress(), stored_sizes(self._client)
         return Built(image_id, send_local_image(self._client, self._docker, image_id, progress, sizes))
+
+    def _record(self, seconds: float) -> None:
+        """Let the node delete this build's cache when space gets short. A daemon before version 0.4 lacks the call."""
+        try:
+            unless_not_found(self._client.post, f"{BUILDS}/local", {"Seconds": seconds})
+        except PyswarmError as error:
+            self._warn(
+                f"WARNING: the node has not recorded this build: {reason_in(error)}. It will not delete the build's "
+                "cache when space gets short; `docker builder prune` does."
+            )
 
 
 class NodeBuilder:

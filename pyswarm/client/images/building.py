@@ -123,8 +123,8 @@ class Building:
     @cached_property
     def _builders(self) -> list[Builder]:
         arguments = (self._client, self._reporter.start_progress)
-        own, node = ClientBuilder(*arguments), NodeBuilder(*arguments)
         is_admin = self._client.is_admin
+        own, node = ClientBuilder(*arguments, self._reporter.warn_once), NodeBuilder(*arguments)
         if self._choice == "node":
             if not is_admin:
                 raise PermissionDenied(

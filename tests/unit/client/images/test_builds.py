@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,10 +10,13 @@ from core.docker.images import check_name, split_reference
 from core.errors import InvalidArgument, PyswarmError
 from pyswarm.client.compose.builds import build_of, built_name
 from pyswarm.client.compose.load import load
+from pyswarm.client.errors import ApiError
+from pyswarm.client.images.builders import Built, ClientBuilder
 from pyswarm.client.images.building import best_builder, node_architectures
 from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.local import name_in_cluster
+from pyswarm.common.builds.docker import Docker
 from pyswarm.common.builds.recipe import build_arguments
 
 SECRETS = {
@@ -139,3 +143,14 @@ def test_pushed_image_loses_its_registry(image, name):
 def test_id_or_invalid_name_is_refused(image):
     with pytest.raises(InvalidArgument):
         name_in_cluster(image)
+
+
+@pytest.mark.parametrize(
+    ("error", "warns"), [(None, False), (ApiError(404, "page not found"), False), (ApiError(500, "disk full"), True)]
+)
+def test_build_that_the_node_cannot_record_warns_unless_the_daemon_is_older(inputs, monkeypatch, error, warns):
+    monkeypatch.setattr(Docker, "build", lambda *arguments: "sha256:1")
+    client, warnings, found = Mock(is_remote=False, post=Mock(side_effect=error)), [], inputs()
+    built = ClientBuilder(client, Mock(), warnings.append).build(found, found.recipe_for("", []), None, print)
+    assert (built, client.post.call_args.args[0]) == (Built("sha256:1", []), "/pyswarm/builds/local")
+    assert ["has not recorded this build: disk full" in text for text in warnings] == [True] * warns

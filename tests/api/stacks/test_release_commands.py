@@ -159,6 +159,18 @@ async def test_timeout_reverts_unless_the_flag_forbids_it(shop: Shop):
     assert shop.image() == "app:2"
 
 
+async def test_history_does_not_call_a_revert_manually_requested(shop: Shop):
+    await shop.deploy(2, "--timeout=1s", **NO_NODE)
+    await shop.pyswarm("service", "update", "--detach", "--env-add", "A=1", "shop_web")
+    await shop.pyswarm("service", "rollback", "--detach", "shop_web")
+    history = await shop.pyswarm("service", "history", "--since", "1", "--format", "json", "shop_web")
+    revert, manual = (
+        item["Details"] for item in json.loads(history.stdout)["Events"] if item["Event"] == "rolled back"
+    )
+    assert ("manually" in revert, revert.endswith("by the cluster (revert of release 2)")) == (False, True)
+    assert manual.startswith("manually requested rollback: ")
+
+
 async def test_unchanged_deployment_fails_if_a_service_does_not_work(shop: Shop):
     await shop.pyswarm("node", "update", "--availability=drain", "vm")
     failed = await shop.deploy(1, "--timeout=1s")

@@ -53,7 +53,9 @@ def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Itera
         # There is no text if, for example, only the order of the environment variables has changed.
         changed = ("; ".join(_spec_changes(old, new, network_names)) or "settings") + _author(new)
         if status.state is UpdateState.ROLLBACK_STARTED:
-            yield Step("rolled back", f"{status.message}: {changed}")
+            # A revert has the status of a manual rollback, which leaders of all versions act on.
+            is_revert = new.release is not None and new.release.is_revert and new.release != old.release
+            yield Step("rolled back", changed if is_revert else f"{status.message}: {changed}")
         else:
             yield Step("changed", changed)
     elif ((old.canary or new.canary) and status.message != (old.update_status or UpdateStatus()).message) or (

@@ -18,7 +18,7 @@ from manager.diagnosis.nodes import subject_of_node
 from manager.diagnosis.placement import main_reason
 from manager.diagnosis.rehearsal import Rehearsal
 from manager.images.usage import last_copies_on
-from manager.queries.bindings import policy_of
+from manager.queries.bindings import policy_of, present, unbound_volumes
 from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import is_sidecar, tasks_beside
@@ -54,6 +54,8 @@ def risks_of(
     voters = {node.id: node.manager.reachability is Reachability.REACHABLE for node in managers if node.manager}
     nodes = [node for node in tx.nodes() if node.status.state is not NodeState.DOWN]
     nodes.sort(key=lambda node: (node.id not in voters, not homed_on(tx, node.id), hostname_of(node)))
+    unbound = [(name, {node.id for node, _ in present(tx, name)}) for name in unbound_volumes(tx)]
+    yield from about(CLUSTER, (_unbound(name, "has no home, and no backups") for name, on in unbound if not on))
     rehearsal, budget = Rehearsal(tx, ids, now), MOST_TASKS
     for number, node in enumerate(nodes):
         if budget <= 0:
@@ -64,6 +66,7 @@ def risks_of(
         budget -= _NODE_COST + sum(map(len, lost.values()))
         quorum = _quorum(voters, node.id)
         found = [quorum, *_data(own or tx, node, now)]
+        found += (_unbound(name, "has no home, and no copy") for name, on in unbound if node.id in on)
         with rehearsal.without(node, has_quorum=not quorum.is_problem):
             costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum))]
         yield from about(subject_of_node(node), [*_joined(costs), *found])
@@ -126,6 +129,12 @@ def _data(view: View, node: Node, now: int) -> Iterator[Finding]:
     images = sorted(engine_name(reference_of(image.spec)) for image in last_copies_on(view, node.id))
     if images and cluster_plan(view) is None:
         yield _gap(Code.DATA_LOSS, f"these images have no copy: {_listed(images)}", "add a node", _ADD_NODE)
+
+
+def _unbound(name: str, state: str) -> Finding:
+    """Return a note, because no command gives a home to, for example, the volume of a global service."""
+    remedy = "only a volume with a home can have backups. To see its nodes and services"
+    return Finding(Code.DATA_LOSS, Severity.NOTE, f"volume {name} {state}", remedy, command="pyswarm volume ls --all")
 
 
 def _newest_copy(view: View, volume: Volume) -> tuple[int, str]:

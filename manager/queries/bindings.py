@@ -152,6 +152,17 @@ def present(view: View, name: str) -> list[tuple[Node, LocalVolume]]:
     return [(node, local) for node, local in found if local is not None and local.state is LocalState.PRESENT]
 
 
+def unbound_volumes(view: View) -> list[str]:
+    """Return the names of the volumes that services write on their nodes' own disks, and that are not stored.
+
+    These have no backups. A volume that can be bound is among them until its first task is assigned.
+    """
+    mounts = (item for service in view.services() for item in mounted_by(service, 1))
+    names = {item.name for item in mounts if item.options == "" and not item.is_read_only}
+    unbound = (name for name in names if view.named(Volume, name) is None)
+    return sorted(name for name in unbound if not any(local.options for _, local in present(view, name)))
+
+
 def slots_using(view: View, name: str) -> Iterator[tuple[Service, int, Mounted]]:
     """Yield the services whose present spec mounts the volume, each with a slot that does.
 

@@ -158,7 +158,8 @@ def _described(plan: api.RecoveryPlan, with_volumes: bool, now: float) -> Iterat
         if "At" in volume:
             source = f"the backup of {dated(volume['At'])}, {format_size(volume['Size'])}"
         rows.append((volume["Name"], volume["Hostname"], source if with_volumes else "nothing: it waits for its node"))
-    if plan["Volumes"]:
+    rows += ((name, "-", "NOTHING: it has no home or backup, so it starts empty") for name in plan["UnboundVolumes"])
+    if len(rows) > 1:
         yield from ("", *aligned(rows))
     yield from (f"WARNING: the folder {folder} has no backup" for folder in plan["Folders"])
 

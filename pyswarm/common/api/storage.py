@@ -134,6 +134,7 @@ class RecoveryPlan(TypedDict):
     Images: int
     Folders: list[str]
     Volumes: list[RecoveredVolume]
+    UnboundVolumes: list[str]
     Answering: list[str]
 
 

@@ -2,6 +2,7 @@
 
 from core.model import HostPath, Image
 from core.settings.routes import is_router
+from manager.queries.bindings import unbound_volumes
 from manager.queries.nodes import hostname_of
 from manager.storage.volumes.commands import check_url
 from pyswarm.common import api
@@ -47,5 +48,6 @@ def show_plan(plan: RecoveryPlan) -> api.RecoveryPlan:
             }
             for item in plan.volumes
         ],
+        "UnboundVolumes": unbound_volumes(view),
         "Answering": list(plan.answering),
     }

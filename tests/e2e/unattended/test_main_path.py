@@ -65,6 +65,7 @@ def back_up(cluster: Cluster, target: Path) -> Path:
     flags = ("--network", "host", "--constraint", "node.labels.disk==ssd", "--mount", "src=data,dst=/data")
     cluster.pyswarm("m1", "service", "create", "--detach", "--name", "db", *flags, image, "sleep", "1000")
     cluster.wait_running("db", 1)
+    create(cluster, "dump", "true", "--replicas", "0", "--mount", "src=dumps,dst=/dumps")
     cluster.pyswarm("m1", "update", "--backup", "offsite every=1d keep=2")
     cluster.pyswarm("m1", "volume", "update", "--backup", "offsite every=1d", "data")
     cluster.pyswarm("m1", "backup")
@@ -79,7 +80,8 @@ def check_recovery(cluster: Cluster, target: Path, credentials: Path) -> None:
     assert f"the old cluster still answers at {cluster.host('m1').address}:2377" in refused
 
     before = fingerprint(target)
-    assert "the backup of " in cluster.pyswarm("m2", *recover, "--trial")
+    plan = " ".join(cluster.pyswarm("m2", *recover, "--trial").split())
+    assert ("data m1 the backup of " in plan, "dumps - NOTHING: it has no home" in plan) == (True, True)
     assert (cluster.api("m2").get("/services"), cluster.containers("m2", all=True)) == ([], [])
     assert cluster.host("m2").path(ROW).exists()
     cluster.pyswarm("m2", "leave", "--force")

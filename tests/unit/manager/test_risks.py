@@ -6,6 +6,7 @@ from random import Random
 import pytest
 
 from core.model import (
+    LocalVolume,
     ManagerStatus,
     NodeState,
     Placement,
@@ -94,6 +95,19 @@ def test_data_without_a_copy_names_the_command_and_a_backup_its_age():
     back_up(cluster)
     cluster.wait(7200)
     assert "volume data has a backup that is 2 hours old" in of_node(risks(cluster), "a")
+
+
+def test_written_volumes_without_a_home_are_named_with_the_nodes_that_have_their_data():
+    cluster = VolumeCluster()
+    mounts = (mount("own"), mount("read", read_only=True), mount("nfs", options={"type": "nfs"}), mount("external"))
+    cluster.deploy(using(*mounts, replicas=None, mode=ServiceMode.GLOBAL))
+    cluster.deploy(using(mount("later"), name="stopped", replicas=0, placement=Placement(("node.id==none",))))
+    plain = map(LocalVolume, ("own", "read", "unused"))
+    cluster.report_volumes("b", volumes=(*plain, LocalVolume("nfs", options="1"), LocalVolume("external", options="2")))
+    assert {(item.subject.name, item.message) for item in risks(cluster) if item.code is Code.DATA_LOSS} == {
+        ("", "volume later has no home, and no backups"),
+        ("b", "volume own has no home, and no copy"),
+    }
 
 
 def test_no_task_is_replaced_without_a_quorum():

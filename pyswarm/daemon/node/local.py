@@ -70,6 +70,8 @@ _QUIET_ATTEMPTS = 3
 """The number of failed starts that are not reported to the managers. A report makes them replace the node's tasks."""
 _ADDRESS_SECONDS = 5.0
 """Seconds between checks of the machine's addresses. A new address is used after two checks in a row have found it."""
+_CONFIRM_SECONDS = 2.0
+"""Seconds until the second check. With the default heartbeat, the node can be down ten seconds after the change."""
 _STARTING = "the manager is starting; try again in a moment"
 
 _Request = TypeVar("_Request", InitRequest, JoinRequest)
@@ -191,7 +193,7 @@ class LocalNodeApi:
         """
         seen: HostPort | None = None
         while True:
-            await asyncio.sleep(_ADDRESS_SECONDS)
+            await asyncio.sleep(_ADDRESS_SECONDS if seen is None else _CONFIRM_SECONDS)
             async with self._change_lock:
                 before, now = seen, await self._new_address()
                 seen = now

@@ -65,15 +65,16 @@ def test_tasks_run_again_after_the_engine_could_not_start(web: Cluster) -> None:
 
 def test_running_worker_may_get_a_new_address(web: Cluster) -> None:
     before = web.containers("w1")
-    for address in (str(web.lab.config.subnet[101]), web.host("w1").address):
-        set_address(web, "w1", address)
-        wait_for(
-            "the node has its new address",
-            ignoring_errors(lambda to=address: web.nodes()["w1"]["Status"]["Addr"] == to),
-        )
-        web.wait_ready(5)
-        assert web.containers("w1") == before
-        assert len(web.answers(web.host("m1"), PORT, 5)) == 5
+    with web.long_heartbeat():  # a node needs up to seven seconds to notice a new address
+        for address in (str(web.lab.config.subnet[101]), web.host("w1").address):
+            set_address(web, "w1", address)
+            wait_for(
+                "the node has its new address",
+                ignoring_errors(lambda to=address: web.nodes()["w1"]["Status"]["Addr"] == to),
+            )
+            web.wait_ready(5)
+            assert web.containers("w1") == before
+            assert len(web.answers(web.host("m1"), PORT, 5)) == 5
 
 
 def test_RFT_02_running_leader_and_stopped_manager_may_get_a_new_address(web: Cluster) -> None:

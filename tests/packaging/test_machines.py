@@ -18,7 +18,7 @@ from tests.support.lab.cluster import SLOW_HEARTBEAT
 from tests.support.lab.images import BUILD, build_images
 from tests.support.servers.engine import PrivateEngine
 from tests.support.system.cgroups import SEPARATE_CONTROLLERS
-from tests.support.system.debian_machine import ADDRESS, RECIPE, DebianMachine, build_package
+from tests.support.system.debian_machine import ADDRESS, RECIPE, DebianMachine, build_package, with_version
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -42,16 +42,6 @@ def machine(tmp_path):
         yield machine
     finally:
         machine.poweroff()
-
-
-def newer(package: Path, folder: Path) -> Path:
-    """Return a copy of the package. The copy has the version NEWER."""
-    subprocess.run(["dpkg-deb", "-R", package, folder], check=True)
-    for described in (folder / "DEBIAN/control", *folder.glob("opt/pyswarm/lib/*/*/pyswarm_*.dist-info/METADATA")):
-        described.write_text(re.sub("(?m)^Version: .*", f"Version: {NEWER}", described.read_text()))
-    built = folder.with_suffix(".deb")
-    subprocess.run(["dpkg-deb", "-Zzstd", "-z1", "-b", folder, built], check=True, stdout=subprocess.DEVNULL)
-    return built
 
 
 def install(machine: DebianMachine, package: Path) -> None:
@@ -116,7 +106,7 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
     wait_for_task(machine)
     (container,) = machine.run("docker", "ps", "-q").stdout.split()
 
-    install(machine, newer(package, tmp_path / "newer"))
+    install(machine, with_version(package, NEWER, tmp_path / "newer"))
     wait_for_task(machine)
     assert machine.run("pyswarm", "version", "--format", "{{.Server.Version}}").stdout == f"{NEWER}\n"
     assert machine.run("docker", "ps", "-q").stdout.split() == [container]

@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 import sys
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
@@ -13,7 +14,8 @@ from tests.support.lab.cluster import SERVE, fetch
 from tests.support.lab.load import load_on
 from tests.support.servers.repositories import CREDENTIALS
 from tests.support.servers.versions import RELEASE_0_3, unpack
-from tests.support.system.new_machines import LOCK, laptop, machines
+from tests.support.system.debian_machine import build_package, with_version
+from tests.support.system.new_machines import LOCK, Machines, laptop, machines
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3000)]
@@ -36,12 +38,17 @@ def released_client(folder: Path) -> str:
     return str(program)
 
 
-def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines, laptop, tmp_path):
-    for name in NODES:
+def add_machines(machines: Machines, *names: str) -> None:
+    """Boot machines with the image `app`, on which pip can also install version 0.3.0."""
+    for name in names:
         machine = machines.new(name)
         machine.run("docker", "import", "-", "app", input=built_from_busybox())
         download = (sys.executable, "-m", "pip", "download", "-q", "-d", machine.disk / "srv/wheels")
         subprocess.run([*download, "-c", LOCK, "jsonschema"], check=True)  # only version 0.3.0 needs it
+
+
+def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines, laptop, tmp_path):
+    add_machines(machines, *NODES)
     own, laptop.program = laptop.program, released_client(tmp_path)
     laptop.pyswarm("init", "--ssh", "root@m1", "--autolock", "--dispatcher-heartbeat", "2s")
     laptop.pyswarm("node", "add", "--role", "manager", "root@m2", "vagrant@m3")
@@ -81,6 +88,31 @@ def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines,
     assert shown("{{.Hostname}}", "node", "ls") == ["m2", "m3", "w1"]
     assert "root@m1" not in laptop.pyswarm("context", "inspect").stdout
     assert machines.all["m1"].run("docker", "ps", "-aq").stdout == ""
+
+
+def test_package_and_pip_upgrade_nodes_of_either_installation(machines, laptop, tmp_path):
+    names, package = ("m1", "w1", "w2"), build_package()
+    older = str(with_version(package, "0.3.1", tmp_path / "older"))
+    add_machines(machines, *names)
+    own, laptop.program = laptop.program, released_client(tmp_path)
+    laptop.pyswarm("init", "--ssh", "root@m1")
+    laptop.pyswarm("node", "add", "--package", older, "root@w1", "vagrant@w2")
+    laptop.pyswarm("service", "create", *WEB, "--replicas", "3", "app", "sh", "-c", SERVE)
+    laptop.program = own
+    tasks = laptop.pyswarm("service", "ps", "-q", "web").lines
+
+    refused = laptop.run("node", "upgrade", "--package", older, "root@m1")
+    assert (refused.exit, f"has version 0.3.1, but this command has {VERSION}" in refused.stderr) == (1, True)
+    print(laptop.pyswarm("node", "upgrade", "--package", str(package), "root@m1", "root@w1").stderr)
+    print(laptop.pyswarm("node", "upgrade", "vagrant@w2").stderr)
+    assert laptop.pyswarm("node", "ls", "--format", "{{.PyswarmVersion}}").lines == [VERSION] * 3
+    assert laptop.pyswarm("service", "ps", "-q", "web").lines == tasks
+    assert [machines.all[name].run("dpkg", "--verify", "pyswarm").stdout for name in ("m1", "w1")] == ["", ""]
+
+    for name in names:
+        machines.reboot(name)
+        shown = partial(machines.all[name].run, "pyswarm", "version", "-f", "{{.Server.Version}}", check=False)
+        wait_for(f"the daemon of {name} starts at boot", lambda shown=shown: shown().stdout.strip() == VERSION)
 
 
 def test_nodes_are_rebooted_and_their_cluster_is_recovered_on_a_new_host(machines, laptop, tmp_path):

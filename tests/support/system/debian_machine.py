@@ -1,6 +1,7 @@
 """A Debian system that runs systemd as its first process, in namespaces of this machine."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -60,6 +61,16 @@ def build_package() -> Path:
     project, environment = RECIPE.parents[1], os.environ | {"PYSWARM_VENV": sys.prefix}
     built = subprocess.run([project / "scripts/package"], env=environment, stdout=subprocess.PIPE, check=True)
     return project / built.stdout.decode().strip()
+
+
+def with_version(package: Path, version: str, folder: Path) -> Path:
+    """Return a copy of the package that has another version. It is unpacked in `folder`."""
+    subprocess.run(["dpkg-deb", "-R", package, folder], check=True)
+    for described in (folder / "DEBIAN/control", *folder.glob("opt/pyswarm/lib/*/*/pyswarm_*.dist-info/METADATA")):
+        described.write_text(re.sub("(?m)^Version: .*", f"Version: {version}", described.read_text()))
+    built = folder.with_suffix(".deb")
+    subprocess.run(["dpkg-deb", "-Zzstd", "-z1", "-b", folder, built], check=True, stdout=subprocess.DEVNULL)
+    return built
 
 
 class DebianMachine:

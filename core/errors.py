@@ -7,6 +7,7 @@ PyswarmError
 +-- NotFound
 +-- AlreadyExists
 +-- FailedPrecondition   the request is valid, but not in the present state
+|   +-- OldClusterAnswers
 +-- OutOfSequence        the object has changed since it was read
 +-- PermissionDenied     the caller is known, but may not do this
 |   +-- Removed          the caller's node was removed from the cluster
@@ -23,6 +24,8 @@ PyswarmError
 
 `code` is the name of the error's gRPC status. core.transport.rpc converts errors to statuses and back.
 """
+
+from collections.abc import Iterable
 
 LEAVE_DELETES = (
     "On a cluster's only manager, leaving deletes all services and secrets: copy the state folder first, and "
@@ -75,6 +78,14 @@ class AlreadyExists(PyswarmError):
 
 class FailedPrecondition(PyswarmError):
     code = "FAILED_PRECONDITION"
+
+
+class OldClusterAnswers(FailedPrecondition):
+    def __init__(self, addresses: Iterable[str]) -> None:
+        super().__init__(
+            f"the old cluster still answers at {', '.join(addresses)}, and two clusters would write to the same "
+            "backups. Switch its managers off first, or add --trial"
+        )
 
 
 class OutOfSequence(PyswarmError):

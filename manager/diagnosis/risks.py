@@ -8,11 +8,22 @@ from dataclasses import replace
 
 from core.docker.images import engine_name, reference_of
 from core.ids import IdSource
-from core.model import BackupTarget, Node, NodeState, Notifier, Reachability, Service, Task, TaskState, Volume
+from core.model import (
+    Availability,
+    BackupTarget,
+    Node,
+    NodeState,
+    Notifier,
+    Reachability,
+    Service,
+    Task,
+    TaskState,
+    Volume,
+)
 from core.settings.labels import TRIAL
 from core.settings.routes import is_router
 from core.settings.volumes import BackupState
-from core.versions import FORMER_HEARTBEAT
+from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT
 from core.words import shortened
 from manager.diagnosis.nodes import subject_of_node
 from manager.diagnosis.placement import main_reason
@@ -54,7 +65,7 @@ def risks_of(
     voters = {node.id: node.manager.reachability is Reachability.REACHABLE for node in managers if node.manager}
     nodes = [node for node in tx.nodes() if node.status.state is not NodeState.DOWN]
     nodes.sort(key=lambda node: (node.id not in voters, not homed_on(tx, node.id), hostname_of(node)))
-    unbound = [(name, {node.id for node, _ in present(tx, name)}) for name in unbound_volumes(tx)]
+    unbound = [(name, {node.id for node, _ in present(tx, name)}) for name in unbound_volumes(own or tx)]
     yield from about(CLUSTER, (_unbound(name, "has no home, and no backups") for name, on in unbound if not on))
     rehearsal, budget = Rehearsal(tx, ids, now), MOST_TASKS
     for number, node in enumerate(nodes):
@@ -65,7 +76,7 @@ def risks_of(
         lost = {key: tasks for key, tasks in _serving_tasks(tx, node).items() if (own or tx).service(key)}
         budget -= _NODE_COST + sum(map(len, lost.values()))
         quorum = _quorum(voters, node.id)
-        found = [quorum, *_data(own or tx, node, now)]
+        found = [quorum, *_data(own or tx, node, now, has_backup=cluster_plan(tx) is not None)]
         found += (_unbound(name, "has no home, and no copy") for name, on in unbound if node.id in on)
         with rehearsal.without(node, has_quorum=not quorum.is_problem):
             costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum))]
@@ -91,6 +102,10 @@ def _precautions(view: View, now: int) -> Iterator[Finding]:
     if view.cluster is not None and FORMER_HEARTBEAT in view.cluster.spec.labels:
         message = "an upgrade has not ended, so a failed node is noticed late"
         yield _gap(Code.VERSIONS, message, "if it was interrupted, repeat it", "pyswarm node upgrade")
+    for node in (node for node in view.nodes() if FORMER_AVAILABILITY in node.spec.labels):
+        message, remedy = f"an upgrade has drained {hostname_of(node)}", "if it was interrupted, this reactivates it"
+        if node.spec.availability is Availability.DRAIN:
+            yield _gap(Code.VERSIONS, message, remedy, "pyswarm node upgrade")
     if view.cluster is not None and view.cluster.spec.log_limit is None:
         yield _gap(
             Code.LOG_LIMIT, "logs can fill the disks", "limit those of new tasks", "pyswarm update --log-limit 50m"
@@ -113,7 +128,7 @@ def _quorum(voters: dict[str, bool], node_id: str) -> Finding:
     return _gap(Code.QUORUM, "the quorum is lost: no task is replaced, and nothing can be changed", *remedy)
 
 
-def _data(view: View, node: Node, now: int) -> Iterator[Finding]:
+def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Finding]:
     for volume in sorted(homed_on(view, node.id), key=lambda volume: volume.spec.name):
         name, (at, kind) = volume.spec.name, _newest_copy(view, volume)
         if not policy_of(view, volume.labels).waits:
@@ -127,7 +142,7 @@ def _data(view: View, node: Node, now: int) -> Iterator[Finding]:
         remedy = "keep its data in a named volume, which can have backups. To see its services"
         yield _gap(Code.DATA_LOSS, f"the folder {folder} has no copy", remedy, "pyswarm path ls")
     images = sorted(engine_name(reference_of(image.spec)) for image in last_copies_on(view, node.id))
-    if images and cluster_plan(view) is None:
+    if images and not has_backup:
         yield _gap(Code.DATA_LOSS, f"these images have no copy: {_listed(images)}", "add a node", _ADD_NODE)
 
 
@@ -188,6 +203,7 @@ def _pinned(view: View, lost: Sequence[Task]) -> Finding | None:
         if not at:
             return _gap(Code.OUTAGE, message, *_backups(view, "pyswarm volume update", name))
         command = f"pyswarm volume restore --node-is-off {'' if kind == 'backup' else '--from standby '}{name}"
+        command = command if view.size()[0] > 1 else "pyswarm recover --ssh root@HOST --credentials FILE URL"
         return Finding(Code.OUTAGE, Severity.NOTE, message, "if the node does not come back", command=command)
     return None
 

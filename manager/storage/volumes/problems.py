@@ -130,7 +130,7 @@ def _on_left(view: View, volume: Volume) -> str:
 def of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[str]:
     newest = f"the last good one is of {advice.time_of(runs.data_at)}" if runs.data_at else "its present data has none"
     if runs.error:
-        yield f"{subject} has failed ({newest}): {runs.error}"
+        yield f"{subject} has failed ({newest}): {runs.error}" + ". The next attempt is running" * bool(runs.run_id)
     elif is_overdue(runs, plan, now):
         yield f"{subject} is overdue: {newest}"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, OldClusterAnswers
 from core.settings import backup_credentials
 from core.units import format_size
 from core.words import pluralize, shortened
@@ -131,9 +131,10 @@ def _start(client: Client, request: dict[str, object], yes: bool) -> list[str]:
     client.require_level(_SINCE, "`pyswarm recover`")
     plan = client.post(ApiPath[api.RecoveryPlan]("/pyswarm/recovery/plan"), request)
     print_text("\n".join(_described(plan, not request["WithoutVolumes"], time.time())))
-    may_start = request["Trial"] or not plan["Answering"]  # else the daemon refuses
+    if plan["Answering"] and not request["Trial"]:
+        raise OldClusterAnswers(plan["Answering"])
     effect = "A trial starts no service, and writes to no target." if request["Trial"] else "The services will start."
-    if may_start and not yes and not confirm(f"\n{effect}"):
+    if not yes and not confirm(f"\n{effect}"):
         raise click.ClickException("nothing was restored. To recover without this question, add --yes")
     node_id = client.post("/pyswarm/recovery", {**request, "Snapshot": plan["Snapshot"]})
     print_text(f"\nThe cluster is restored, and this node ({node_id}) is its only manager.")

@@ -163,7 +163,7 @@ class _Upgrade:
             raise OperationFailed(
                 f"{error.message}\nThe upgrade has stopped at {name}, and the later nodes are unchanged. See "
                 f"`{step.host.address.ssh_command} journalctl -u pyswarm` and `pyswarm explain`. "
-                "Then run this command again."
+                "Then run this command again." + f" Until then, {name} may stay drained." * self.reboots
             ) from None
 
     def _apply(self, step: _Step, report: Callable[[str], None]) -> None:

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from core.clock import WallClock
-from core.errors import FailedPrecondition, PyswarmError
+from core.errors import FailedPrecondition, OldClusterAnswers, PyswarmError
 from core.model import BackupSnapshot, BackupTarget, Volume
 from manager.server import recovery
 from manager.state.store import View
@@ -45,10 +45,7 @@ async def recover(config: DaemonConfig, state: StateDir, request: RecoveryReques
         repository = await _open(state, request)
         plan = await _read_plan(state, request, repository)
         if plan.answering and not request.is_trial:
-            raise FailedPrecondition(
-                f"the old cluster still answers at {', '.join(plan.answering)}, and two clusters would write to the "
-                "same backups. Switch its managers off first, or add --trial"
-            )
+            raise OldClusterAnswers(plan.answering)
         async with local_copy.leaving_space(state.path, plan.snapshot.size):
             store, _, blobs = await snapshots.read(repository, plan.snapshot.id, state.cluster_backup, with_blobs=True)
         own = BlobStore(state.blobs)
@@ -104,7 +101,9 @@ async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repo
     if not is_clear:
         listed = (f"\n  {item.id}  {time_of(item.at)}  cluster {item.tag[:12]}" for item in _newest_of_each(found))
         problem = (
-            f"no single snapshot {request.snapshot}" if request.snapshot or not found else "backups of several clusters"
+            f"no single snapshot {request.snapshot} (a running cluster deletes old ones)"
+            if request.snapshot or not found
+            else "backups of several clusters"
         )
         raise VolumeError(f"the target has {problem}. Choose one with --snapshot:{''.join(listed)}")
     contents = await snapshots.read(repository, chosen[-1].id, state.cluster_backup, with_blobs=False)

@@ -25,11 +25,11 @@ services:
     environment: {{PASSWORD: {word}-variable}}
     healthcheck: {{test: "echo {word}-check"}}
     post_start: [{{command: [echo, {word}-hook]}}]
-    volumes: ["{key}-data:/data"]
+    volumes: ["{key}-data:/data", "{key}-cache:/cache"]
     networks: [{key}-net]
     secrets: [{key}-key]
     configs: [{key}-file]
-volumes: {{{key}-data: }}
+volumes: {{{key}-data: , {key}-cache: {{labels: {{pyswarm.volume.placement: any}}}}}}
 networks: {{{key}-net: }}
 secrets: {{{key}-key: {{file: file}}}}
 configs: {{{key}-file: {{file: file}}}}

@@ -96,7 +96,7 @@ async def test_deployer_scales_and_viewer_and_other_websites_are_refused(cluster
         await page.get_by_role("spinbutton").fill("2")
         await deployer.shows("pyswarm service scale shop_app=2")
         async with page.expect_request("**/change") as sent:
-            await page.get_by_role("dialog").get_by_role("button", name="Scale").click()
+            await page.get_by_role("dialog").get_by_role("button", name="Scale", exact=True).click()
         await expect(page.locator(".heading")).to_contain_text("2/2")
         assert deployer.problems == []
 

@@ -16,4 +16,6 @@ UNNAMED_VOLUMES = "io.pyswarm.unnamed-volumes"
 """On a sidecar's container: the main container's unnamed volumes that it mounts. The engine does not remove them with
 the sidecar, nor with the main container while the sidecar exists."""
 TEAM = "io.pyswarm.team"
-"""Marks the containers of a team, whose images are not trusted."""
+"""Marks the containers of a team, whose images are not trusted, and the jobs of its volumes."""
+SUBPATH_VOLUMES = "io.pyswarm.subpath-volumes"
+"""On a team's container: the volumes of which it has a subfolder as a bind mount. No image can set it."""

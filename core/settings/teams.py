@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 from enum import IntEnum
+from posixpath import normpath
 from typing import NamedTuple
 
 from core.errors import InvalidArgument
@@ -106,3 +107,8 @@ def limits_of(team: TeamSpec, spec: TaskSpec) -> Resources:
         memory_bytes=own.memory_bytes or (default.memory_bytes and max(default.memory_bytes, reserved.memory_bytes)),
         pids=own.pids or default.pids,
     )
+
+
+def is_system_path(target: str) -> bool:
+    """Return whether the runtime may use this path of a container while it confines the container."""
+    return re.match(r"/(proc|sys|dev(?!/shm(/|\Z)))(/|\Z)", normpath(f"/{target.lstrip('/')}")) is not None

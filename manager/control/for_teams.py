@@ -39,16 +39,17 @@ from core.model.autoscale import AutoscaleStatus
 from core.model.secrets_and_configs import kind_of
 from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.settings.label_families import quoted
+from core.settings.labels import STACK_RECORD
 from core.settings.teams import Access, owns, stack_of
 from manager.control.api import ControlApi, Filters, K, State
 from manager.control.cluster import read_cluster
 from manager.control.filters import services_named_by
 from manager.control.kinds import CONTROLLED, select
-from manager.diagnosis import Code, Finding, ServiceStatus
+from manager.diagnosis import Finding, ServiceStatus
 from manager.diagnosis.cluster import of_objects
 from manager.diagnosis.counts import TaskCounts
 from manager.images.catalog import find_image
-from manager.queries.finding import SubjectKind
+from manager.queries.finding import OF_HOSTS, SubjectKind
 from manager.queries.lookup import find_newest_task, find_service
 from manager.state.store import STORED, Event, Kind, Store, View, lookup
 from manager.streams.watch import Changes, Selector
@@ -57,8 +58,6 @@ from manager.teams.visible import Views, Visible
 
 T = TypeVar("T", bound=StoreObject)
 
-_OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
-"""These findings quote a node's reports, which name the objects of all teams."""
 _SUBJECTS = (SubjectKind.NODE, SubjectKind.VOLUME, SubjectKind.IMAGE, SubjectKind.STACK, SubjectKind.TEAM)
 _ACTIONS = (
     *(VolumeAction.UPDATE, VolumeAction.MOVE, VolumeAction.CANCEL),
@@ -238,6 +237,7 @@ class TeamControl:
         self._require_stack(request.stack)
         for specs in ([item.spec for item in request.services], request.networks, request.secrets, request.configs):
             self.require(*(spec.name for spec in specs))
+        _refuse_record(*(spec.name for spec in request.configs))
         own_id = hashlib.sha256(self._user_id.encode() + request_id).digest()  # a client chooses `request_id`
         return await self._control.submit_release(request, own_id, dry_run)
 
@@ -247,6 +247,7 @@ class TeamControl:
 
     async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
         self.require(spec.name)
+        _refuse_record(spec.name)
         return await self._control.create_secret_or_config(spec, request_id)
 
     async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
@@ -256,6 +257,7 @@ class TeamControl:
         return await self._control.has_data(kind, await self._changed_id(kind, ref), data)
 
     async def add_secret_or_config_version(self, kind: SecretOrConfigKind, ref: str, *more: Any, **named: Any) -> str:
+        _refuse_record((await self.get_object(kind, ref)).spec.name)
         return await self._control.add_secret_or_config_version(kind, await self._changed_id(kind, ref), *more, **named)
 
     async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
@@ -348,8 +350,14 @@ def own_findings(rights: Rights, findings: Iterable[Finding]) -> list[Finding]:
     return [
         replace(finding, services=tuple(filter(rights.role_for, finding.services)))
         for finding in findings
-        if finding.code not in _OF_HOSTS
+        if finding.code not in OF_HOSTS
     ]
+
+
+def _refuse_record(*names: str) -> None:
+    """Refuse the config whose specs an admin's `stack rollback` would deploy, also after the team's end."""
+    if any(name.lower().endswith(STACK_RECORD) for name in names):
+        raise AdminsOnly("deploy a stack that is too large for a release, or write its record: split the stack")
 
 
 def _public(item: T) -> T:

@@ -22,10 +22,10 @@ def create(
     name = STORED[kind].shown_name(item)
     if is_repeated(tx, kind, new_id, name):
         return
-    if tx.named(kind, name) is not None:
-        raise AlreadyExists(f"{STORED[kind].noun} {name} already exists")
     if check is not None:
         check(tx, spec)
+    if tx.named(kind, name) is not None:
+        raise AlreadyExists(f"{STORED[kind].noun} {name} already exists")
     tx.create(item)
 
 

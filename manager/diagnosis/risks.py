@@ -79,7 +79,7 @@ def risks_of(
         found = [quorum, *_data(own or tx, node, now, has_backup=cluster_plan(tx) is not None)]
         found += (_unbound(name, "has no home, and no copy") for name, on in unbound if node.id in on)
         with rehearsal.without(node, has_quorum=not quorum.is_problem):
-            costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum))]
+            costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum, own or tx))]
         yield from about(subject_of_node(node), [*_joined(costs), *found])
 
 
@@ -171,7 +171,7 @@ def _serving_tasks(view: View, node: Node) -> dict[str, list[Task]]:
     return found
 
 
-def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding) -> Finding | None:
+def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding, own: View) -> Finding | None:
     """Return what happens to a service. `view` has the state after the loss of the tasks `lost`."""
     service = view.service(service_id)
     if service is None or is_sidecar(service):
@@ -188,7 +188,7 @@ def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding) ->
         remedy = "to avoid this, run a second task on another node"
         return Finding(Code.INTERRUPTION, Severity.NOTE, "", remedy, command=command, services=(name,))
     waiting = [task for task in next_tasks if task.status.state < TaskState.ASSIGNED]
-    cause = _pinned(view, lost) or (
+    cause = _pinned(own, lost) or (
         replace(quorum, message="") if quorum.is_problem else _why_unreplaced(view, service, lost, waiting)
     )
     return replace(cause, code=Code.FEWER_TASKS if has_others or moved else Code.OUTAGE, services=(name,))

@@ -27,6 +27,7 @@ from manager.queries.finding import (
 )
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_dirty, is_live, is_running, is_wanted, replicas_of
+from manager.queries.teams import team_of
 from manager.routing.certificates.choice import certificate_for
 from manager.routing.certificates.findings import of_certificate
 from manager.routing.claims import RouteClaims
@@ -92,7 +93,7 @@ class RouteCheck:
             elif route not in served:
                 found = [self._taken(service, route, url)]
             else:
-                found = [*self._router, *self._ack_errors(service, route), *self._certificates(route)]
+                found = [*self._router_for(service), *self._ack_errors(service, route), *self._certificates(route)]
                 found += (*self._ignored_settings(route, url), *self._password(route, url))
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
                     found += self._of_servers(service, route, url, own, tuple(found))
@@ -101,6 +102,15 @@ class RouteCheck:
                     found.append(without_servers)
             subject = Subject(SubjectKind.ROUTE, route.key)
             yield route, in_order(replace(finding, route=route, url=url, subject=subject) for finding in found)
+
+    def _router_for(self, service: Service) -> list[Finding]:
+        """Hide the reasons from teams, because they can name other services."""
+        if team_of(self._view, service.spec.name) is None:
+            return self._router
+        hidden = "the router has a problem: an admin sees it with `pyswarm router inspect` and `pyswarm explain`"
+        return [
+            replace(item, message=hidden, remedy="", command="") if item.is_problem else item for item in self._router
+        ]
 
     @cached_property
     def _router(self) -> list[Finding]:

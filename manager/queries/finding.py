@@ -138,6 +138,10 @@ class Code(StrEnum):
     """Only among the risks: logs are not rotated."""
 
 
+OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
+"""These findings quote a node's reports, which name the objects of all teams."""
+
+
 class SubjectKind(StrEnum):
     """Clients get these values, so they never change. The list of all findings has the members' order."""
 

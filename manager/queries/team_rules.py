@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from ipaddress import IPv6Address, ip_address
-from posixpath import join, normpath
+from posixpath import join
 from typing import Any
 
 from core.clock import SECOND
@@ -43,7 +43,7 @@ from core.settings.routes import valid_routes, wildcard_of, with_routes
 from core.settings.service import settings_of
 from core.settings.sidecars import NETWORK
 from core.settings.socket_mounts import normal_path
-from core.settings.teams import covers, is_own, port_range, stack_of
+from core.settings.teams import covers, is_own, is_system_path, port_range, stack_of
 from manager.queries.team_fields import FIELDS, HOST_FILES, LABELS, RESERVED_LABELS, VALUES
 from manager.queries.teams import gateway_of, suits_team, team_of
 from manager.state.store import View, lookup
@@ -146,7 +146,7 @@ class Rules:
             yield self.no("a schedule with more than one run a minute")
         if (container.stop_grace_period or 0) > _LONGEST_STOP:
             yield self.no("a stop_grace_period of more than an hour")
-        for target in filter(_is_system_path, _targets(container)):
+        for target in (item for item in _targets(container, self._team) if "{{" in item or is_system_path(item)):
             yield self.no(f"a mount at {quoted(target)}, which may replace a part of /proc, /sys or /dev")
         yield from self._reach(spec)
         yield from self._networks(spec)
@@ -266,19 +266,12 @@ class Rules:
             yield self.no(f"the volume {source}: write {stack_of(spec.name)}_ before the template")
 
 
-def _targets(container: ContainerSpec) -> Iterator[str]:
-    yield from (mount.target for mount in container.mounts)
+def _targets(container: ContainerSpec, team: TeamSpec) -> Iterator[str]:
+    """Yield the targets of all mounts, except those of host paths that an admin has allowed."""
+    yield from (mount.target for mount in container.mounts if f"bind:{mount.source}" not in team.allow)
     yield from (text.partition(":")[0] for text in (container.run_options or RunOptions()).tmpfs)
     yield from (join("/run/secrets", item.file.name) for item in container.secrets)
     yield from (item.file.name for item in container.configs)
-
-
-def _is_system_path(target: str) -> bool:
-    """Return whether the runtime may use this path while it confines the container."""
-    return (
-        "{{" in target
-        or re.match(r"/(proc|sys|dev(?!/shm(/|\Z)))(/|\Z)", normpath(f"/{target.lstrip('/')}")) is not None
-    )
 
 
 def _is_path_label(key: str) -> bool:

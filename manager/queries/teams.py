@@ -1,10 +1,12 @@
 """Finds the team that owns an object, what applies to its tasks, and the gateway's settings."""
 
+import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from core.model import Gateway, Node, ResourceRequirements, Task, Team, TeamSpec
-from core.settings.labels import TEAM, UNNAMED_VOLUMES
+from core.docker.images import registry_of
+from core.model import Gateway, Node, ResourceRequirements, ServiceSpec, Task, Team, TeamSpec
+from core.settings.labels import SUBPATH_VOLUMES, TEAM, UNNAMED_VOLUMES
 from core.settings.teams import is_own, limits_of, owns, stack_of
 from manager.queries.constraints import matches, parse_constraints
 from manager.state.store import View
@@ -38,8 +40,8 @@ def confined(view: View, task: Task) -> Task:
         return task
     spec, own = task.spec, task.spec.container
     resources = replace(spec.resources or ResourceRequirements(), limits=limits_of(team.spec, spec))
-    # A container inherits its image's labels, and UNNAMED_VOLUMES would make the node delete other volumes.
-    labels = {**own.labels, UNNAMED_VOLUMES: "", TEAM: team.spec.name}
+    # A container inherits its image's labels, and these lists would let the node use or delete other volumes.
+    labels = {**own.labels, UNNAMED_VOLUMES: "", SUBPATH_VOLUMES: "", TEAM: team.spec.name}
     container = replace(own, cap_drop=(*own.cap_drop, "CAP_NET_RAW"), labels=labels)
     spec = replace(spec, container=container, resources=resources)
     return replace(task, spec=spec, log_limit=team.spec.limits.log_bytes or task.log_limit)
@@ -52,6 +54,21 @@ def shared_networks(view: View, name: str, network_ids: Iterable[str]) -> set[st
     allowed = {item for other in view.all(Team) for item in other.spec.allow}
     names = {network.id: network.spec.name for network in map(view.network, network_ids) if network is not None}
     return {key for key, text in names.items() if not is_own(team.spec, text) or f"network:{text}" in allowed}
+
+
+def keeps_credentials(view: View | None, spec: ServiceSpec, former: ServiceSpec) -> bool:
+    """Return whether the registry's credentials of `former` may be used for the image of `spec`.
+
+    Another registry must not receive them. In a team, they may be an admin's, which also open other repositories.
+    """
+    images = spec.task.container.image, former.task.container.image
+    is_teams = view is not None and team_of(view, spec.name) is not None
+    return (
+        len(
+            {re.sub(r"(:[^:/@]*)?(@.*)?\Z", "", image, count=1) if is_teams else registry_of(image) for image in images}
+        )
+        == 1
+    )
 
 
 def shown_beside(view: View, owner: str, name: str) -> str:

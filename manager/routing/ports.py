@@ -7,6 +7,7 @@ from core.host_addresses import with_address
 from core.model import Gateway, PortConfig, Protocol, RouterSpec, Service, ServiceSpec
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.settings.routes import HTTP_PORT, HTTPS_PORT, is_router
+from manager.queries.teams import team_of
 from manager.routing.settings import router_of, router_user
 from manager.state.store import View
 
@@ -52,6 +53,7 @@ def check_new_ports(view: View, spec: ServiceSpec, former: ServiceSpec | None) -
     for port in ports_of(spec):
         is_new = former is None or port not in ports_of(former)
         if is_new and (flag := _flag_for(settings, port)) and (user := router_user(view)):
+            user = "other stacks" if team_of(view, spec.name) else user
             raise InvalidArgument(
                 f"service {spec.name} cannot publish port {_shown(port)}: the router uses it for routes, such as those "
                 f"of {user}. Use a route in place of the port, publish another port, or move the "

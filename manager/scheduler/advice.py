@@ -1,5 +1,6 @@
 """Explains to users why a node does not suit a task, and what they can change."""
 
+import shlex
 from collections.abc import Iterable, Iterator, Sequence
 
 from core.executors import EXECUTOR_LABEL, NATIVE
@@ -146,7 +147,7 @@ def _unmet(constraint: Constraint, node: NodeInfo) -> Reason:
         return f"has no engine, and so no engine label {name}, {requirement}: use a label of the node"
     if is_engine_label(key):
         return f"engine label {name} is {found}, {requirement}: change the label in the engine's daemon.json"
-    change = f"--label-add {value}" if constraint.equal else f"--label-rm {name}"
+    change = f"--label-add {shlex.quote(value)}" if constraint.equal else f"--label-rm {name}"
     return Remedy(f"label {name} is {found}, {requirement}", f"pyswarm node update {change} {name_of(node)}")
 
 

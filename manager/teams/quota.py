@@ -13,7 +13,7 @@ from core.settings.teams import RESOURCES, is_own, limits_of
 from manager.images.catalog import stored_size
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.queries.releases import changed_services, count_of, target_of
-from manager.queries.tasks import satisfies
+from manager.queries.tasks import is_live, satisfies
 from manager.queries.teams import suits_team, team_of
 from manager.state.store import View
 
@@ -74,8 +74,10 @@ def of_teams(view: View) -> Iterator[Finding]:
 
 
 def _possible_specs(view: View, team: TeamSpec) -> Iterator[ServiceSpec]:
-    """Yield the team's present specs, and those that its active releases or their reverts would set."""
-    yield from (service.spec for service in view.services() if is_own(team, service.spec.name))
+    """Yield the team's present specs, those of tasks that still run, and those that releases or reverts would set."""
+    for service in (service for service in view.services() if is_own(team, service.spec.name)):
+        running = {task.spec_version: task.spec for task in view.tasks_of_service(service.id) if is_live(task)}
+        yield from (service.spec, *(replace(service.spec, task=task) for task in running.values()))
     for release in (item for item in view.all(Release) if item.state in ACTIVE and is_own(team, item.stack)):
         for way in (release, replace(release, state=State.REVERTING)):  # a cancellation reverts any release
             yield from filter(

@@ -16,6 +16,7 @@ from core.errors import PyswarmError
 from core.ids import is_id
 from core.logs import logger
 from core.model import Mount, MountType, Task
+from core.settings.labels import SUBPATH_VOLUMES
 from worker.images.store import BlobStore
 from worker.project_files.archive import unpack
 from worker.project_files.folders import Folders
@@ -62,7 +63,9 @@ class ProjectFiles:
                     await self._run(self._subpaths.reserve, task.id, number)
                     source = str(self._subpaths.source(task.id, number))
                     mounts[number] = Mount(MountType.BIND, source, mount.target, mount.read_only)
-                    labels[VOLUME_LABEL + mount.source] = task.id
+                    labels[VOLUME_LABEL + mount.source] = ""
+                    if SUBPATH_VOLUMES in labels:
+                        labels[SUBPATH_VOLUMES] += f"{mount.source},"
         return replace(task, spec=replace(task.spec, container=replace(container, mounts=tuple(mounts), labels=labels)))
 
     async def before_start(self, task: Task, root: Root, user: str) -> None:

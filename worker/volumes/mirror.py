@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 
 from core.model import CopyKind, VolumeJob, VolumeJobKind
 from core.settings import volumes
+from core.settings.labels import TEAM
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes import local_copy, rsync, trees
 from worker.volumes.engine import Pauses
@@ -70,7 +71,8 @@ class Mirrors:
         async with self._locks.setdefault(job.name, asyncio.Lock()):
             source = await self._storage.folder(job)
             folder = await self._storage.work_folder(job.name, MIRROR, CopyKind.MIRROR)
-            has_reflinks = local_copy.can_reflink(folder)
+            # Unlike rsync, `cp` is not confined, and a team's other containers could replace a folder by a link.
+            has_reflinks = TEAM not in job.labels and local_copy.can_reflink(folder)
             try:
                 with engine_errors():
                     await self._pauses.wait_for_start(await self._storage.containers(job.name))

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.docker.images import images_of, registry_of
+from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, Service, ServiceSpec
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
@@ -32,6 +32,7 @@ from manager.queries.releases import (
     services_of,
     unpacked,
 )
+from manager.queries.teams import keeps_credentials
 from manager.routing.route_checks import with_route_ports
 from manager.state.store import View
 
@@ -110,10 +111,12 @@ def about_service(name: str) -> Iterator[None]:
         raise ServiceRefused(name, error.message) from None
 
 
-def with_credentials(spec: ServiceSpec, credentials: str = "", current: ServiceSpec | None = None) -> ServiceSpec:
-    """Return `spec` with the given credentials, else those of `current` for the same registry, else its own."""
+def with_credentials(
+    spec: ServiceSpec, credentials: str = "", current: ServiceSpec | None = None, view: View | None = None
+) -> ServiceSpec:
+    """Return `spec` with the given credentials, else those of `current` if `keeps_credentials`, else its own."""
     own = spec.task.container
-    if current is not None and registry_of(own.image) == registry_of(current.task.container.image):
+    if current is not None and keeps_credentials(view, spec, current):
         credentials = credentials or current.task.container.registry_auth
     return replace(
         spec, task=replace(spec.task, container=replace(own, registry_auth=credentials or own.registry_auth))
@@ -189,7 +192,7 @@ def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> Servic
         # Clients see the numbers of the main service.
         numbers = {key: getattr(current, key) for key in ("replicas", "total_completions", "max_concurrent")}
         spec = replace(spec, **numbers)
-    return with_credentials(spec, own.registry_auth, current)
+    return with_credentials(spec, own.registry_auth, current, view)
 
 
 def _with_id(view: View, reference: R) -> R:
@@ -230,7 +233,7 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
             )
     current = {name: service.spec for name, service in services.items()}
     given = request.credentials
-    specs = {name: with_credentials(specs[name], given.get(name, ""), current.get(name)) for name in specs}
+    specs = {name: with_credentials(specs[name], given.get(name, ""), current.get(name), view) for name in specs}
     return _Goal(specs, removed, number, undoes)
 
 

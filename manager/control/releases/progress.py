@@ -16,6 +16,7 @@ from manager.diagnosis.remedies import has_failed, reason_of
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
+from manager.queries.finding import OF_HOSTS
 from manager.queries.releases import (
     changed_services,
     count_of,
@@ -213,7 +214,7 @@ class Judge:
 _READY = (Progress.WATCHING, Progress.DONE)
 
 
-def stalled(code: Cause, limit: int, verdicts: dict[str, Verdict]) -> ReleaseCause:
+def stalled(code: Cause, limit: int, verdicts: dict[str, Verdict], is_teams: bool) -> ReleaseCause:
     """Return the cause for a release that has reached a time limit, with the service that holds it up."""
     what = "has not ended within" if code is Cause.DEADLINE else "has made no progress for"
     message = f"the release {what} {format_duration(limit)}"
@@ -224,7 +225,8 @@ def stalled(code: Cause, limit: int, verdicts: dict[str, Verdict]) -> ReleaseCau
     ]
     for name, verdict, status in slow:  # dependencies come first
         findings = (item for item in (*status.findings, *verdict.routes) if item.severity is not Severity.NOTE)
-        finding = next((item for item in findings if item.code is not Code.UPDATE), None)
+        skipped = (Code.UPDATE, *(OF_HOSTS if is_teams else ()))
+        finding = next((item for item in findings if item.code not in skipped), None)
         if finding is None:
             return ReleaseCause(code, message, name)
         text = "; ".join(filter(None, (finding.message, finding.advice)))

@@ -31,6 +31,7 @@ from manager.queries.releases import (
     unpacked,
 )
 from manager.queries.tasks import is_live, replaces_tasks
+from manager.queries.teams import team_of
 from manager.state.store import KINDS, PENDING, Transaction, View
 
 PROGRESS_LIMIT = 600 * SECOND
@@ -65,7 +66,7 @@ def advance(tx: Transaction, stack: str, ids: IdSource, routing: Routing, now: i
         if all(verdict.progress in ends for verdict in verdicts.values()):
             _finish(tx, release)
             return False
-    if (cause := cause or (_expired(release, verdicts, now) if may_expire else None)) is None:
+    if (cause := cause or (_expired(tx, release, verdicts, now) if may_expire else None)) is None:
         return False
     if is_revert:
         tx.change(release, state=State.FAILED, revert_cause=cause)
@@ -102,7 +103,7 @@ def send(
         add_service(tx, service_id := ids(), spec, now, by, with_stack=True)
     else:
         service_id = service.id
-        spec = with_credentials(spec, current=service.spec) if is_revert else spec
+        spec = with_credentials(spec, current=service.spec, view=tx) if is_revert else spec
         reruns = member.is_one_shot and _must_run_again(tx, service, spec)
         spec = replace(spec, task=replace(spec.task, force_update=service.spec.task.force_update + reruns))
         if not is_return or member.is_one_shot:
@@ -147,15 +148,16 @@ def _send_due(
     return refusal
 
 
-def _expired(release: Release, verdicts: dict[str, Verdict], now: int) -> ReleaseCause | None:
+def _expired(view: View, release: Release, verdicts: dict[str, Verdict], now: int) -> ReleaseCause | None:
     if release.meta.version == PENDING or not is_past_timeout(release, now):
         return None
+    is_teams = team_of(view, release.stack) is not None
     timeout = 0 if release.state == State.REVERTING else release.options.timeout
     if timeout and release.options.revert != Revert.NEVER:  # without a revert, it ends only the client's wait
-        return stalled(Cause.DEADLINE, timeout, verdicts)
+        return stalled(Cause.DEADLINE, timeout, verdicts, is_teams)
     last = max([release.meta.updated_at, *(verdict.active_until for verdict in verdicts.values())])
     is_late = release.state != State.WAITING and now >= last + PROGRESS_LIMIT
-    return stalled(Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts) if is_late else None
+    return stalled(Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts, is_teams) if is_late else None
 
 
 def _fail(tx: Transaction, release: Release, cause: ReleaseCause) -> None:

@@ -15,9 +15,11 @@ from core.model import (
     VolumeTransfer,
 )
 from core.model.volumes import INCOMING, LATEST, STANDBY
+from core.settings.labels import TEAM
 from core.settings.volumes import own_labels, settings_of
 from manager.queries.bindings import users_of
 from manager.queries.paths import orders_of
+from manager.queries.teams import team_of
 from manager.state.store import View
 from manager.storage.volumes.transfers import backed_up_volume, job_id, sender_kind, status_of
 
@@ -66,9 +68,9 @@ def _home(volume: Volume, node_id: str) -> VolumeHome | None:
 
 def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
     for removal in volume.removals:
-        yield removal.node_id, replace(_job(removal.id, volume, VolumeJobKind.REMOVE), copy_id=removal.copy_id)
+        yield removal.node_id, replace(_job(view, removal.id, volume, VolumeJobKind.REMOVE), copy_id=removal.copy_id)
     if (check := volume.backup_check).run_id:
-        job = replace(_job(check.run_id, volume, VolumeJobKind.CHECK_BACKUP), data_at=check.data_at)
+        job = replace(_job(view, check.run_id, volume, VolumeJobKind.CHECK_BACKUP), data_at=check.data_at)
         yield check.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
     transfer = volume.transfer
     if transfer is not None and transfer.is_active:
@@ -80,12 +82,13 @@ def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
     if volume.standby.run_id:
         yield from _copy_jobs(view, volume, volume.standby.run_id, volume.standby.place, VolumeJobKind.SEND_STANDBY)
     if volume.backup.run_id:
-        job = replace(_job(volume.backup.run_id, volume, VolumeJobKind.BACKUP), tag=volume.data_tag)
+        job = replace(_job(view, volume.backup.run_id, volume, VolumeJobKind.BACKUP), tag=volume.data_tag)
         yield volume.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
 
 
-def _job(run_id: str, volume: Volume, kind: VolumeJobKind) -> VolumeJob:
-    labels = own_labels(volume.labels)
+def _job(view: View, run_id: str, volume: Volume, kind: VolumeJobKind) -> VolumeJob:
+    labels, team = dict(own_labels(volume.labels)), team_of(view, volume.spec.name)
+    labels |= {TEAM: team.spec.name} if team else {}
     return VolumeJob(job_id(run_id, volume, kind), kind, volume.id, volume.spec.name, volume.generation, labels=labels)
 
 
@@ -98,7 +101,7 @@ def _copy_jobs(view: View, volume: Volume, run_id: str, to_node: str, kind: Volu
 
     def job_with(peer: Node, own_kind: VolumeJobKind) -> VolumeJob:
         return replace(
-            _job(run_id, volume, own_kind),
+            _job(view, run_id, volume, own_kind),
             copy_id=STANDBY if is_standby else INCOMING,
             peer_id=peer.id,
             peer_addr=peer.status.addr,
@@ -114,7 +117,7 @@ def _copy_jobs(view: View, volume: Volume, run_id: str, to_node: str, kind: Volu
 def _restore_job(view: View, volume: Volume, transfer: VolumeTransfer) -> VolumeJob:
     source = backed_up_volume(view, transfer) if transfer.snapshot == LATEST else None
     job = replace(
-        _job(transfer.id, volume, VolumeJobKind.RESTORE),
+        _job(view, transfer.id, volume, VolumeJobKind.RESTORE),
         copy_id=INCOMING,
         images=_images(view, volume),
         snapshot=transfer.snapshot,

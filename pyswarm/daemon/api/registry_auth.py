@@ -4,17 +4,18 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from core.docker.images import registry_of
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Service, ServiceSpec
+from manager.queries.teams import keeps_credentials
+from pyswarm.daemon.http.request import NODE
 from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials
 
 
 def with_credentials(spec: ServiceSpec, request: web.Request, current: Service | None = None) -> ServiceSpec:
     """Return `spec` with the credentials in `request`.
 
-    If `request` has no credentials, use the stored credentials of `current`, the service to update. But if the image's
-    registry has changed, use no credentials, because the new registry must not receive the stored credentials.
+    If `request` has no credentials, use the stored credentials of `current`, the service to update, if
+    `keeps_credentials` allows it.
 
     Raises InvalidArgument for a malformed request, and FailedPrecondition if the request selects a previous spec that
     does not exist.
@@ -27,7 +28,7 @@ def with_credentials(spec: ServiceSpec, request: web.Request, current: Service |
         former = current.previous_spec if source == "previous-spec" else current.spec
         if former is None:
             raise FailedPrecondition("service does not have a previous spec")
-        if registry_of(former.task.container.image) == registry_of(spec.task.container.image):
+        if keeps_credentials(request.app[NODE].view(), spec, former):
             credentials = former.task.container.registry_auth
     if credentials == spec.task.container.registry_auth:
         return spec

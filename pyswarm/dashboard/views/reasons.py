@@ -4,7 +4,8 @@ import re
 
 from pyswarm.dashboard.views.parts import View, cell
 
-_QUOTED = re.compile(r"`((?:pyswarm|docker) [^`]+)`")
+_QUOTED = re.compile(r"`((?:pyswarm|docker) [^`;|&$()\\\n]+)`")
+"""A message can quote a user's text, so a command must not have a shell's operators."""
 
 
 def with_command(text: str, command: str) -> View:

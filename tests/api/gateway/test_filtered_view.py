@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import json
+from base64 import urlsafe_b64encode
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
@@ -11,6 +12,7 @@ import pytest
 from core.model import Quota, Secret, SecretSpec
 from manager.teams.visible import Visible
 from proto.streams_pb2 import ContainerFacts, EngineResponse, StreamFrame
+from pyswarm.dashboard.views.reasons import with_commands
 from tests.api.gateway.calls import call
 from tests.support.gateway import RunningGateway
 
@@ -126,3 +128,46 @@ async def test_parallel_uploads_share_the_limit(gateway: RunningGateway) -> None
             return response.status
 
     assert sorted(await asyncio.gather(*(upload(bytes([n]) * 900) for n in range(3)))) == [201, 413, 413]
+
+
+async def test_deployer_cannot_write_the_record_of_a_rollback(ana) -> None:
+    record = {"Name": "shop.before-last-change", "Data": "eA=="}
+    assert (await call(ana, "POST", "/configs/create", record))[0] == 403
+    body = {"Services": [{"Spec": service("shop_web")}], "Configs": [record]}
+    assert (await call(ana, "POST", "/pyswarm/stacks/shop/releases", body))[0] == 403
+
+
+@pytest.mark.parametrize(
+    ("image", "is_kept"), [("reg.test:5000/shop/web:2", True), ("reg.test:5000/blog/web:1", False)]
+)
+@pytest.mark.parametrize("as_release", [False, True])
+async def test_admins_credentials_stay_with_their_repository(
+    gateway, ana, session, image: str, is_kept: bool, as_release: bool
+) -> None:
+    headers = {"X-Registry-Auth": urlsafe_b64encode(b'{"username": "u", "password": "p"}').decode()}
+    await session.post("http://d/services/create", json=service("shop_a", "reg.test:5000/shop/web:1"), headers=headers)
+    stored, spec = gateway.cluster.store.service_by_name, service("shop_a", image)
+    update = f"/services/shop_a/update?version={stored('shop_a').meta.version}", spec
+    await call(
+        ana, "POST", *(("/pyswarm/stacks/shop/releases", {"Services": [{"Spec": spec}]}) if as_release else update)
+    )
+    container = stored("shop_a").spec.task.container
+    assert (container.image, bool(container.registry_auth)) == (image, is_kept)
+
+
+async def test_routers_problem_names_no_foreign_service(gateway: RunningGateway, ana, pyswarm) -> None:
+    await pyswarm("service", "create", "--detach", "--name", "hidden", "--publish", "80:80", "busybox")
+    spec = service("shop_b") | {"Labels": {"pyswarm.route.1.host": "shop.test", "pyswarm.route.1.port": "80"}}
+    assert (await ana.post("/services/create", json=spec, headers={"Pyswarm-With-Stack": "1"})).status == 201
+    for path in ("/pyswarm/routes", "/pyswarm/findings", "/pyswarm/services/shop_b/explain"):
+        text = (await call(ana, "GET", path))[1]
+        assert ("the router has a problem" in text, "hidden" in text) == (True, False), path
+    assert "hidden" in (await pyswarm.run("router", "inspect")).stdout
+
+
+async def test_advice_quotes_a_deployers_constraint(ana) -> None:
+    spec = service("shop_b")
+    spec["TaskTemplate"]["Placement"] = {"Constraints": ["node.labels.disk==$(id)"]}
+    await call(ana, "POST", "/services/create", spec)
+    assert "--label-add 'disk=$(id)' vm" in (await call(ana, "GET", "/pyswarm/services/shop_b/explain"))[1]
+    assert "spans" not in with_commands("it needs `pyswarm version; id`")

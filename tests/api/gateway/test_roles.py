@@ -72,6 +72,7 @@ async def test_all_routes_refuse_lower_roles(gateway: RunningGateway, engine, pr
         Access.DEPLOYER: await gateway.session(await gateway.add_user("deployer", "deployer:shop")),
     }
     routes = ROUTES | ROLES.keys() | {"GET /pyswarm/new"}
+    engine.responses["/distribution/shop/json"] = {}
     rests = ("", "/x", "/x/archive", "/create", "/x/start/y")
     methods = ("GET", "HEAD", "POST", "PUT", "DELETE")
     routes |= {f"{method} /{noun}{rest}" for noun in endpoints.NOUNS for rest in rests for method in methods}

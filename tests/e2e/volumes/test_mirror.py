@@ -47,6 +47,8 @@ async def test_reflinks_need_no_space_for_a_second_copy(small_engine, tmp_path):
             assert (copy.data / "in-between").read_bytes() == (home.data / "in-between").read_bytes()
         assert await home.node.storage.complete_folder(home.job.name, MIRROR) is None
         assert (await home.back_up()).snapshots
+        with pytest.raises(VolumeError, match="must stay free"):  # a team's volume is copied by the confined rsync
+            await home.back_up({"io.pyswarm.team": "shop"})
 
 
 @pytest.mark.parametrize("small_engine", ["ext4"], indirect=True)

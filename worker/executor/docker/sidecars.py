@@ -3,10 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
-from core.settings.labels import TEAM, UNNAMED_VOLUMES
+from core.settings.labels import SUBPATH_VOLUMES, UNNAMED_VOLUMES
 from core.settings.sidecars import IPC, NETWORK, PID, VOLUMES_READ_ONLY
 from worker.executor.containers import NewContainer
-from worker.executor.labels import TASK_LABEL
 from worker.executor.sharing import is_inherited, normal_target, shares
 from worker.volumes.engine import VOLUME_LABEL
 
@@ -23,15 +22,18 @@ def joined(config: Mapping[str, Any], new: NewContainer, main: Mapping[str, Any]
     mounts, binds, unnamed = _inherited(new, main)
     if mounts or binds:
         host |= {"Mounts": [*host.get("Mounts", ()), *mounts], "Binds": [*host.get("Binds", ()), *binds]}
-        subpaths = dict.fromkeys(subpath_labels(main["Config"]["Labels"]), new.task.id)
+        names = [*subpath_volumes(labels), *subpath_volumes(main["Config"]["Labels"])]
+        subpaths = {VOLUME_LABEL + name: "" for name in names}
+        subpaths |= {SUBPATH_VOLUMES: ",".join(names)} if SUBPATH_VOLUMES in labels else {}
         labels = labels | subpaths | {UNNAMED_VOLUMES: ",".join(unnamed)}
     return {**config, "HostConfig": host, "Labels": labels}
 
 
-def subpath_labels(labels: Mapping[str, str]) -> list[str]:
-    """Return a container's labels that name a volume. A team's image can have such labels, but not the task's id."""
-    trusted = (key for key, value in labels.items() if TEAM not in labels or value == labels.get(TASK_LABEL))
-    return [key for key in trusted if key.startswith(VOLUME_LABEL)]
+def subpath_volumes(labels: Mapping[str, str]) -> list[str]:
+    """Return the volumes of which the container with these labels has a subfolder as a bind mount."""
+    if SUBPATH_VOLUMES in labels:
+        return list(filter(None, labels[SUBPATH_VOLUMES].split(",")))
+    return [key.removeprefix(VOLUME_LABEL) for key in labels if key.startswith(VOLUME_LABEL)]
 
 
 def unnamed_volumes(labels: Mapping[str, str] | None) -> list[str]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from core.settings.volumes import options_digest
 from worker.engine.calls import Engine, container_root, ignoring
-from worker.executor.docker.sidecars import subpath_labels, unnamed_volumes
+from worker.executor.docker.sidecars import subpath_volumes, unnamed_volumes
 from worker.executor.docker.table import OVERLAP, task_of
 from worker.volumes.engine import (
     VOLUME_LABEL,
@@ -66,7 +66,7 @@ class DockerVolumes:
         with volume_errors(f"cannot list the containers of volume {name}"):
             whole = await self._engine.containers_of_volume(name)
             labelled = await self._engine.containers_with_label(VOLUME_LABEL + name)
-        parts = (entry for entry in labelled if VOLUME_LABEL + name in subpath_labels(entry["Labels"]))
+        parts = (entry for entry in labelled if name in subpath_volumes(entry["Labels"]))
         return list({entry["Id"]: _container(entry) for entry in (*whole, *parts)}.values())
 
     async def remove_container(self, container_id: str) -> None:

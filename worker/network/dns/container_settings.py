@@ -48,14 +48,14 @@ def forwarded_servers(
     The list ends before the first server that only the engine reaches, which keeps the order of `own`.
     `networks` are the container's, and `known` all of this node: the relay must not lead into another network.
     """
-    peers = (peer for network in networks for peer in network.peers.values())
+    peers = (peer for network in networks if not network.settings.ingress for peer in network.peers.values())
     local = {ip_address(address) for peer in peers if peer.node_id == node_id for address in peer.addresses}
     found = []
     for server in own:
         is_local = ip_address(server) in local
-        if not (is_local or _is_outside(server, known)):
+        if not (is_local or _is_outside(server, networks)):
             break
-        if is_local or has_external_access:
+        if is_local or (has_external_access and _is_outside(server, known)):
             found.append(server)
     return tuple(found)
 

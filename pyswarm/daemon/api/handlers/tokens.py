@@ -35,12 +35,11 @@ async def invite(request: web.Request) -> web.Response:
 
 async def create(request: web.Request) -> web.Response:
     """Return a `Link` with a token. The body may have its `Lifetime` in nanoseconds, and the name of its `Device`."""
-    fields = Fields(await read_body(request))
+    (view, _), fields = await control(request).read_state(), Fields(await read_body(request))
     lifetime, device = fields.integer("Lifetime") or TOKEN_LIFETIME, fields.text("Device")
     fields.refuse_others()
     if lifetime > LONGEST_LIFETIME:
         raise InvalidArgument("a token can last for at most two years")
-    view, _ = await control(request).read_state()
     user = lookup(view, User, request.match_info["ref"])
     return await issue_link(request, view, user.id, Token(expires_at=time_ns() + lifetime, device=device))
 

@@ -19,6 +19,7 @@ from core.model import (
     ServiceMode,
     TaskLimits,
     Team,
+    UpdateConfig,
     WantedService,
 )
 from core.settings.releases import State
@@ -161,3 +162,14 @@ def test_sidecar_in_another_stack_counts_with_its_main_service() -> None:
     shop.create(web("shop_web", networks=(), replicas=4))
     with pytest.raises(PermissionDenied, match="quota"):
         shop.create(web("shop-2_side", networks=(), replicas=0, labels={"pyswarm.sidecar-of": "shop_web"}))
+
+
+def test_tasks_that_a_slow_update_has_not_replaced_still_count() -> None:
+    shop = Shop()
+    set_team(shop, team(quota=Quota(memory_bytes=500 * M), limits=LIMITS, allow=("network:bridge",)))
+    service = shop.create(web(networks=(), replicas=4))
+    shop.run(5)
+    small = web(networks=(), replicas=4, resources=ResourceRequirements(Resources(memory_bytes=10 * M)))
+    shop.update(service.id, replace(small, update=UpdateConfig(delay=10**15)))
+    shop.run(30)
+    assert usage_of(shop.store, shop.store.named(Team, "shop")).memory_bytes == 400 * M

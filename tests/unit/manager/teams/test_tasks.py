@@ -69,7 +69,11 @@ def test_node_gets_default_limits_and_no_net_raw_while_the_store_keeps_the_spec(
     assert sent["shop_web"].spec.resources.limits == Resources(10**9, 64 << 20, pids=100)
     assert sent["shop_own"].spec.resources.limits == Resources(10**9, 128 << 20, pids=7)
     assert (sent["shop_web"].spec.container.cap_drop, sent["shop_web"].log_limit) == (("CAP_NET_RAW",), 1 << 20)
-    assert sent["shop_web"].spec.container.labels == {"io.pyswarm.unnamed-volumes": "", "io.pyswarm.team": "shop"}
+    assert sent["shop_web"].spec.container.labels == {
+        "io.pyswarm.unnamed-volumes": "",
+        "io.pyswarm.subpath-volumes": "",
+        "io.pyswarm.team": "shop",
+    }
     assert (sent["other"].spec, sent["other"].log_limit) == (specs[2].task, 0)
     assert [cluster.tasks(service.id)[0].spec for service in stored] == [spec.task for spec in specs]
 

@@ -1,12 +1,13 @@
 """Links and special files in an image never lead the executor outside the container's root."""
 
 import os
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from core.linux.inside_root import read_inside
-from worker.executor.native.confinement.root import prepare_root, prepare_targets, user_in
+from worker.executor.native.confinement.root import check_teams_targets, prepare_root, prepare_targets, user_in
 from worker.task_errors import TaskError
 
 ACCOUNT = "app:x:{0}:{0}::/:/bin/sh\n"
@@ -86,3 +87,13 @@ def test_tmpfs_without_a_mode_gets_that_of_the_folder_that_it_hides(root, outsid
     mounts = [{"destination": path, "type": "tmpfs", "options": options} for path, options in given.items()]
     prepare_targets(root, [volume, *mounts], "/")
     assert list(given.values()) == [["mode=750"], ["mode=700"], [], ["mode=711"], []]
+
+
+@pytest.mark.parametrize(("volume", "is_refused"), [("/proc", True), ("/link/sys", True), ("/data", False)])
+def test_teams_image_cannot_lead_a_volume_into_the_systems_folders(
+    tmp_path: Path, volume: str, is_refused: bool
+) -> None:
+    (tmp_path / "link").symlink_to("/proc")
+    mounts = [{"destination": path} for path in ("/dev", "/dev/pts", volume)]
+    with pytest.raises(TaskError, match="would replace") if is_refused else nullcontext():
+        check_teams_targets(tmp_path, {volume}, mounts)

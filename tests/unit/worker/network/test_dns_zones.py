@@ -100,7 +100,8 @@ def test_each_address_of_a_container_has_a_reverse_name() -> None:
         (False, (OUTSIDE, "127.0.0.1"), (OUTSIDE,), ("127.0.0.1",)),
         (True, ("127.0.0.53",), (), ("127.0.0.53",)),
         (False, ("0.0.0.0", "::ffff:127.0.0.1"), (), ("0.0.0.0", "::ffff:127.0.0.1")),
-        (False, ("10.0.3.3",), (), ()),
+        (False, ("10.0.3.3", OUTSIDE), (OUTSIDE,), ()),
+        (False, ("10.0.2.3",), (), ("10.0.2.3",)),
     ],
 )
 def test_servers_are_divided_between_the_relay_and_the_engine(internal, own, forwarded, of_engine) -> None:

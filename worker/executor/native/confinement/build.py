@@ -7,14 +7,22 @@ from typing import Any
 
 from core.logs import logger
 from core.model import Mount, MountType, RunOptions, Task
+from core.settings.labels import TEAM
 from worker.executor.native.confinement import apparmor
 from worker.executor.native.confinement.config import oci_config
 from worker.executor.native.confinement.facts import Found, Place, Source
 from worker.executor.native.confinement.host import device_nodes, disk_numbers, propagation_of, this_host
 from worker.executor.native.confinement.limits import unsupported_tuning
 from worker.executor.native.confinement.process import further_process, has_init
-from worker.executor.native.confinement.root import make_folders, prepare_root, prepare_targets, user_in
+from worker.executor.native.confinement.root import (
+    check_teams_targets,
+    make_folders,
+    prepare_root,
+    prepare_targets,
+    user_in,
+)
 from worker.executor.native.mounts import require_source
+from worker.executor.sharing import normal_target
 from worker.task_errors import TaskError
 
 INIT_PROGRAM = "tini-static"
@@ -38,6 +46,8 @@ def build_config(task: Task, image: Mapping[str, Any], place: Place) -> dict[str
             init=_init_program() if has_init(spec) else "",
         )
         config = oci_config(task, image, host, place, found)
+        if TEAM in spec.labels:
+            check_teams_targets(place.rootfs, set(map(normal_target, place.volumes)), config["mounts"])
         prepare_targets(place.rootfs, config["mounts"], config["process"]["cwd"])
         if profile := config["process"].get("apparmorProfile"):
             apparmor.provide(profile)

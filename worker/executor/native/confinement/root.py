@@ -3,12 +3,13 @@
 import errno
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path, PurePath
 from typing import Any
 
 from core.linux.inside_root import opened_inside, read_inside
+from core.settings.teams import is_system_path
 from worker.executor.native.confinement.facts import User
 from worker.executor.native.confinement.mounts import NETWORK_FILES
 from worker.executor.native.confinement.users import find_user
@@ -79,6 +80,14 @@ def prepare_targets(root: Path, mounts: Sequence[dict[str, Any]], working_folder
         elif outer == root != target:
             make_folders(target.parent)
         earlier[target] = mount
+
+
+def check_teams_targets(root: Path, volumes: Collection[str], mounts: Sequence[dict[str, Any]]) -> None:
+    """Raise TaskError if the image's volumes or links lead a mount into the system's folders."""
+    for path in (mount["destination"] for mount in mounts):
+        target, has_links = _resolved(root, path)
+        if (has_links or path in volumes) and is_system_path(str(target.relative_to(root))):
+            raise TaskError(f"the mount at {path} would replace a part of /proc, /sys or /dev: change the image")
 
 
 def _resolved(root: Path, path: str) -> tuple[Path, bool]:

@@ -1,30 +1,22 @@
 """`login`, `logout`, `whoami` and `connect`."""
 
-import asyncio
-import getpass
 import os
 import signal
-import socket
 import subprocess
 import sys
-from contextlib import suppress
 
 import click
 
-from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unauthenticated
+from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unauthenticated
 from pyswarm.cli.context import select_context
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.host import context_name
 from pyswarm.client.connection import Client
-from pyswarm.client.contexts import Context, Contexts, checked_name
+from pyswarm.client.contexts import Contexts
 from pyswarm.client.formatting import local_time
-from pyswarm.client.gateway.ci import ID_TOKEN_VARIABLE, id_token
-from pyswarm.client.gateway.dialer import Dialer
-from pyswarm.client.gateway.stored import store_login
 from pyswarm.client.inputs.files import read_all
 from pyswarm.common import api
-from pyswarm.common.gateway import INVITATION, SECRET, parse_link
 
 
 @command(
@@ -36,6 +28,9 @@ from pyswarm.common.gateway import INVITATION, SECRET, parse_link
 @click.option("--name", help="The context's name (default: the gateway's host name).")
 @click.pass_context
 def login(ctx: click.Context, text: str, name: str | None) -> None:
+    from pyswarm.client.gateway.login import log_in
+    from pyswarm.common.gateway import SECRET
+
     if SECRET.search(text):
         raise InvalidArgument("other users can read a command line: run `pyswarm login` alone, and paste the link then")
     if text in ("", "-"):
@@ -45,43 +40,9 @@ def login(ctx: click.Context, text: str, name: str | None) -> None:
             if is_typed
             else read_all(sys.stdin.buffer, "the link")
         )
-    contexts, dialer = Contexts(), Dialer(parse_link(text))
-    context = Context(checked_name(name or dialer.link.host[:128]), (str(dialer.link),))
-    file = contexts.login_file(context.name)
-    with suppress(NotFound):
-        if contexts.get(context.name).hosts != context.hosts:
-            raise AlreadyExists(f"the context {context.name} is for other hosts: choose another name with --name")
-    file.parent.mkdir(parents=True, exist_ok=True)  # an invitation works once, so this must not fail after it
-    if not os.access(file.parent, os.W_OK):
-        raise FailedPrecondition(f"cannot store a token in {file.parent}: make it writable, or set XDG_CONFIG_HOME")
-    result = asyncio.run(_log_in(dialer))
-    file.unlink(missing_ok=True)
-    store_login(file, dialer, result)
-    contexts.save(context)
+    context, user = log_in(text, name)
     select_context(ctx, context.name)
-    print_text(f"Logged in to {dialer.link.host} as {_described(result)}")
-
-
-async def _log_in(dialer: Dialer) -> api.Login:
-    link = dialer.link
-    if link.secret.startswith(INVITATION):
-        return await dialer.get_token("invitation", {"Invitation": link.secret, "Device": _device()})
-    if link.secret:
-        (_, writer), result = await dialer.log_in()
-        writer.close()
-        return result
-    if (token := id_token(str(link))) is None:
-        raise Unauthenticated(
-            f"this link has no invitation: ask an admin for one, or get one from the dashboard at {link}. A job on "
-            f"GitHub needs the permission `id-token: write`, and one on GitLab {ID_TOKEN_VARIABLE} in `id_tokens`"
-        )
-    return await dialer.get_token("id-token", {"IDToken": token})
-
-
-def _device() -> str:
-    with suppress(KeyError, OSError):  # a container's user may have no name
-        return f"{getpass.getuser()}@{socket.gethostname()}"
-    return socket.gethostname()
+    print_text(f"Logged in to {context.name} as {_described(user)}")
 
 
 def _described(user: api.Login) -> str:

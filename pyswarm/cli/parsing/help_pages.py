@@ -186,6 +186,7 @@ FILTERS = {
     "node ls": "id, label, membership, name, node.label, role",
     "node ps": _TASKS,
     "notify ls": _DEPENDENCIES,
+    "user ls": _DEPENDENCIES,
     "team ls": _DEPENDENCIES,
     "route ls": "host, service, stack",
     "secret ls": _DEPENDENCIES,

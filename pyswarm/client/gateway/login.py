@@ -1,0 +1,55 @@
+"""Exchanges a link for a token, and stores it in a context."""
+
+import asyncio
+import getpass
+import os
+import socket
+from contextlib import suppress
+
+from core.errors import AlreadyExists, FailedPrecondition, NotFound, Unauthenticated
+from pyswarm.client.contexts import Context, Contexts, checked_name
+from pyswarm.client.gateway.ci import ID_TOKEN_VARIABLE, id_token
+from pyswarm.client.gateway.dialer import Dialer
+from pyswarm.client.gateway.stored import store_login
+from pyswarm.common import api
+from pyswarm.common.gateway import INVITATION, parse_link
+
+
+def log_in(text: str, name: str | None) -> tuple[Context, api.Login]:
+    """Log in with the link in `text`, and return the new context. Its default `name` is the gateway's host name."""
+    contexts, dialer = Contexts(), Dialer(parse_link(text))
+    context = Context(checked_name(name or dialer.link.host[:128]), (str(dialer.link),))
+    file = contexts.login_file(context.name)
+    with suppress(NotFound):
+        if contexts.get(context.name).hosts != context.hosts:
+            raise AlreadyExists(f"the context {context.name} is for other hosts: choose another name with --name")
+    file.parent.mkdir(parents=True, exist_ok=True)  # an invitation works once, so this must not fail after it
+    if not os.access(file.parent, os.W_OK):
+        raise FailedPrecondition(f"cannot store a token in {file.parent}: make it writable, or set XDG_CONFIG_HOME")
+    result = asyncio.run(_exchange(dialer))
+    file.unlink(missing_ok=True)
+    store_login(file, dialer, result)
+    contexts.save(context)
+    return context, result
+
+
+async def _exchange(dialer: Dialer) -> api.Login:
+    link = dialer.link
+    if link.secret.startswith(INVITATION):
+        return await dialer.get_token("invitation", {"Invitation": link.secret, "Device": _device()})
+    if link.secret:
+        (_, writer), result = await dialer.log_in()
+        writer.close()
+        return result
+    if (token := id_token(str(link))) is None:
+        raise Unauthenticated(
+            f"this link has no invitation: ask an admin for one, or get one from the dashboard at {link}. A job on "
+            f"GitHub needs the permission `id-token: write`, and one on GitLab {ID_TOKEN_VARIABLE} in `id_tokens`"
+        )
+    return await dialer.get_token("id-token", {"IDToken": token})
+
+
+def _device() -> str:
+    with suppress(KeyError, OSError):  # a container's user may have no name
+        return f"{getpass.getuser()}@{socket.gethostname()}"
+    return socket.gethostname()

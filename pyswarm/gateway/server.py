@@ -84,7 +84,8 @@ class Server:
     async def _accept(self, listener: socket.socket) -> None:
         """Close connections beyond the limits at once, before the cost of a handshake."""
         listener.setblocking(False)
-        async with asyncio.TaskGroup() as group:
+        starting = set[asyncio.Task[None]]()  # not a TaskGroup, which would end with the error of one connection
+        try:
             while True:
                 await asyncio.sleep(0)
                 with suppress(OSError):
@@ -96,7 +97,11 @@ class Server:
                         connection.close()
                     else:
                         self._open[connection] = source
-                        group.create_task(self._begin(connection))
+                        starting.add(task := asyncio.create_task(self._begin(connection)))
+                        task.add_done_callback(starting.discard)
+        finally:
+            for task in starting:
+                task.cancel()
 
     async def _begin(self, connection: socket.socket) -> None:
         assert self._runner.server is not None
@@ -107,7 +112,7 @@ class Server:
                 lambda: protocol, connection, ssl=self._context, ssl_handshake_timeout=REQUEST_SECONDS
             )
             await asyncio.sleep(REQUEST_SECONDS)
-            if protocol in self._without_request:
+            if protocol in self._without_request and protocol.transport is not None:
                 transport.abort()
         except OSError:
             connection.close()

@@ -75,6 +75,8 @@ async def gateway_for(node: FakeNode, **settings) -> AsyncIterator[RunningGatewa
     root = with_chain(Certificate(new_id(), spec=ROOT_SPEC, is_used=True), issued.chain, issued.key)
     assert cluster.store.named(Certificate, ROOT) is None
     await cluster.write(lambda tx: tx.create(root))
+    manager = cluster.nodes[node.local.node_id]
+    await cluster.write(lambda tx: tx.change(manager, status=replace(manager.status, addr="127.0.0.1")))
     async with AsyncExitStack() as stack:
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         spec = GatewaySpec(HOST, listener.getsockname()[1], **settings)
@@ -87,5 +89,4 @@ async def gateway_for(node: FakeNode, **settings) -> AsyncIterator[RunningGatewa
         server, leaves = Server(str(path)), [issue_leaf(name, root, now) for name in (INTERNAL_NAME, HOST)]
         server.configure(Settings(HOST, root.chain.decode(), *((leaf.key + leaf.chain).decode() for leaf in leaves)))
         await stack.enter_async_context(server.serving(listener))
-        link = replace(link_of(cluster.store), addresses=("127.0.0.1",))
-        yield RunningGateway(cluster, link, root.chain.decode(), path, stack)
+        yield RunningGateway(cluster, link_of(cluster.store), root.chain.decode(), path, stack)

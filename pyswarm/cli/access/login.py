@@ -28,7 +28,7 @@ from pyswarm.common import api
 @click.option("--name", help="The context's name (default: the gateway's host name).")
 @click.pass_context
 def login(ctx: click.Context, text: str, name: str | None) -> None:
-    from pyswarm.client.gateway.login import log_in
+    from pyswarm.client.login import log_in
     from pyswarm.common.gateway import SECRET
 
     if SECRET.search(text):

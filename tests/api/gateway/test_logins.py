@@ -17,13 +17,12 @@ from pyswarm.gateway import limits, server
 from tests.support.gateway import HOST, RunningGateway
 
 
-async def invited(gateway: RunningGateway, pyswarm, *words: str):
-    """Return the link that a command prints, with the address of the test's gateway."""
-    return replace(parse_link((await pyswarm("user", *words)).stdout), addresses=("127.0.0.1",))
+async def invited(pyswarm, *words: str):
+    return parse_link((await pyswarm("user", *words)).stdout)
 
 
 async def test_invitation_works_once_and_gives_a_private_token(gateway: RunningGateway, pyswarm, laptop) -> None:
-    link = await invited(gateway, pyswarm, "add", "ana", "--grant", "deployer:shop", "--grant", "viewer:blog")
+    link = await invited(pyswarm, "add", "ana", "--grant", "deployer:shop", "--grant", "viewer:blog")
     other = await laptop()
     refused = await other.run("login", link.text)
     assert (refused.exit, link.secret in refused.stderr, "command line" in refused.stderr) == (1, False, True)
@@ -43,7 +42,7 @@ async def test_invitation_works_once_and_gives_a_private_token(gateway: RunningG
 
 async def test_token_in_a_variable_works_until_it_is_revoked(gateway: RunningGateway, pyswarm, laptop) -> None:
     await pyswarm("user", "add", "ci", "--grant", "deployer:shop", "--no-invitation")
-    job, variables = await laptop(), {"PYSWARM_TOKEN": (await invited(gateway, pyswarm, "token", "ci")).text}
+    job, variables = await laptop(), {"PYSWARM_TOKEN": (await invited(pyswarm, "token", "ci")).text}
     create = ("connect", "--", "docker", "secret", "create", "shop_key", "-")
     assert (await job.run(*create, stdin="x", environment=variables)).exit == 0
     token_id = (await pyswarm("user", "inspect", "-f", "{{(index .Tokens 0).ID}}", "ci")).stdout.strip()
@@ -55,7 +54,7 @@ async def test_token_in_a_variable_works_until_it_is_revoked(gateway: RunningGat
 async def test_own_invitation_ends_with_its_parent(gateway: RunningGateway, laptop) -> None:
     session = await gateway.session(await gateway.add_user("ana", "viewer:shop"))
     link = parse_link((await (await session.post("/pyswarm/me/invitations")).json())["Link"])
-    second = await laptop(replace(link, addresses=("127.0.0.1",)))
+    second = await laptop(link)
     parent, child = gateway.cluster.store.named(User, "ana").tokens
     assert child.expires_at - parent.expires_at < 10**9
     assert (await session.delete("/pyswarm/me")).status == 204
@@ -145,3 +144,12 @@ async def test_connections_and_bodies_are_limited(gateway: RunningGateway, monke
     with pytest.raises(ConnectionError):
         await connection(gateway)
     assert await silent.read() == b""
+
+
+async def test_client_that_leaves_without_a_request_does_no_harm(gateway: RunningGateway, monkeypatch, caplog) -> None:
+    monkeypatch.setattr(server, "REQUEST_SECONDS", 1.0)
+    _, writer = await connection(gateway)
+    writer.close()
+    await asyncio.sleep(1.5)
+    monkeypatch.undo()
+    assert (await status_of(gateway, head("GET /root.pem")), caplog.records) == (200, [])

@@ -27,7 +27,9 @@ class Laptop:
         self.host = cluster.host(host)
         self._prefix = ("env", f"XDG_CONFIG_HOME=/srv/host/{user}", PYSWARM)
         output = cluster.host("m1").run("pyswarm", "user", "add", user, "--grant", grant).stdout.decode()
-        invitation = replace(parse_link(output), addresses=(cluster.host(manager).address,))
+        link = parse_link(output)
+        addresses = sorted(link.addresses, key=lambda address: address != cluster.host(manager).address)
+        invitation = replace(link, addresses=tuple(addresses))
         self("login", input=invitation.text.encode())
 
     def __call__(self, *words: str, input: bytes | None = None) -> str:

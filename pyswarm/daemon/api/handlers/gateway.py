@@ -7,7 +7,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from core.errors import FailedPrecondition, NotFound
-from core.model import Certificate, CertificateSpec, Gateway, GatewaySpec
+from core.model import Certificate, CertificateSpec, Gateway, GatewaySpec, Role
 from core.model.certificates import ROOT
 from core.ports import GATEWAY_PORT
 from core.settings.routes import parse_host
@@ -74,7 +74,7 @@ def link_of(view: View) -> Link:
     spec = _enabled(view).spec
     if not (root := _root_of(view)):
         raise FailedPrecondition("the cluster has not issued its root certificate yet: try again")
-    addresses = sorted(node.status.addr for node in view.nodes() if node.manager is not None and node.status.addr)
+    addresses = sorted(node.status.addr for node in view.nodes() if node.role is Role.MANAGER and node.status.addr)
     return Link(spec.host, spec.port, digest_of(root), tuple(addresses))
 
 

@@ -24,6 +24,7 @@ FIRST = (
     "tests/e2e/examples/test_examples.py",
     "tests/e2e/examples/test_guides.py",
     "tests/e2e/cluster/test_recovery.py",
+    "tests/e2e/teams/test_main_path.py",
     # These files share a cluster, and the first one creates it. They follow one another, because a file with hosts of
     # its own removes the shared cluster.
     "tests/e2e/cluster/test_form.py",

@@ -6,6 +6,7 @@ from random import Random
 import pytest
 
 from core.model import (
+    Availability,
     LocalVolume,
     ManagerStatus,
     NodeState,
@@ -19,6 +20,7 @@ from core.model import (
     VolumeAction,
 )
 from core.settings.volumes import BACKUP
+from core.versions import FORMER_AVAILABILITY
 from manager.diagnosis.risks import risks_of
 from manager.queries.finding import Code, Finding
 from tests.support.memory.small_cluster import spec
@@ -115,3 +117,12 @@ def test_no_task_is_replaced_without_a_quorum():
     home = cluster.only_task(cluster.deploy(spec())).node_id
     assert "web is down until it has started elsewhere" in of_node(risks(cluster), home)
     assert of_node(risks(cluster, managers=home), home)["web stays down"] == "pyswarm node add --role manager root@HOST"
+
+
+@pytest.mark.parametrize("labels", [{}, {FORMER_AVAILABILITY: "active"}])
+def test_a_drained_node_is_reported_only_if_an_upgrade_has_drained_it(labels):
+    cluster = VolumeCluster()
+    node, tx = cluster.node("b"), cluster.store.transaction()
+    tx.update(replace(node, spec=replace(node.spec, availability=Availability.DRAIN, labels=labels)))
+    found = {item.message: item.command for item in risks_of(tx, (), cluster.new_id, cluster.now)}
+    assert found.get("an upgrade has drained b") == ("pyswarm node upgrade" if labels else None)

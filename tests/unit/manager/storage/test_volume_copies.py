@@ -138,7 +138,9 @@ def test_backups_follow_their_schedule_and_failures_show(cluster):
     cluster.respond(Job.BACKUP, is_done=True, error="the server does not answer")
     assert "has failed (the last good one is of" in cluster.problems(db)
     assert len(cluster.volume().snapshots) == 1
+    assert "The next attempt is running" not in cluster.problems(db)
     cluster.wait(30)
+    assert "The next attempt is running" in cluster.problems(db)
     back_up(cluster, "bbbb")
     assert cluster.problems(db) == ""
 

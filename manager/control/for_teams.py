@@ -357,7 +357,9 @@ def own_findings(rights: Rights, findings: Iterable[Finding]) -> list[Finding]:
 def _refuse_record(*names: str) -> None:
     """Refuse the config whose specs an admin's `stack rollback` would deploy, also after the team's end."""
     if any(name.lower().endswith(STACK_RECORD) for name in names):
-        raise AdminsOnly("deploy a stack that is too large for a release, or write its record: split the stack")
+        raise AdminsOnly(
+            "deploy or roll back a stack without a release: deploy it anew, and split it if it is too large"
+        )
 
 
 def _public(item: T) -> T:

@@ -267,8 +267,11 @@ class Rules:
 
 
 def _targets(container: ContainerSpec, team: TeamSpec) -> Iterator[str]:
-    """Yield the targets of all mounts, except those of host paths that an admin has allowed."""
-    yield from (mount.target for mount in container.mounts if f"bind:{mount.source}" not in team.allow)
+    """Yield the targets of all mounts, except the host's own /proc, /sys and /dev where an admin has allowed them."""
+    for mount in container.mounts:
+        is_hosts = f"bind:{mount.source}" in team.allow and is_system_path(mount.source) and not mount.files
+        if not is_hosts or "{{" in mount.target:
+            yield mount.target
     yield from (text.partition(":")[0] for text in (container.run_options or RunOptions()).tmpfs)
     yield from (join("/run/secrets", item.file.name) for item in container.secrets)
     yield from (item.file.name for item in container.configs)

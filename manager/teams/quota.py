@@ -6,7 +6,19 @@ from contextlib import contextmanager
 from dataclasses import astuple, replace
 
 from core.errors import PermissionDenied
-from core.model import Config, Image, Network, Quota, Release, Secret, ServiceMode, ServiceSpec, Team, TeamSpec
+from core.model import (
+    Config,
+    Image,
+    Network,
+    Quota,
+    Release,
+    Secret,
+    ServiceMode,
+    ServiceSpec,
+    TaskSpec,
+    Team,
+    TeamSpec,
+)
 from core.settings.releases import ACTIVE, State
 from core.settings.service import settings_of
 from core.settings.teams import RESOURCES, is_own, limits_of
@@ -76,8 +88,11 @@ def of_teams(view: View) -> Iterator[Finding]:
 def _possible_specs(view: View, team: TeamSpec) -> Iterator[ServiceSpec]:
     """Yield the team's present specs, those of tasks that still run, and those that releases or reverts would set."""
     for service in (service for service in view.services() if is_own(team, service.spec.name)):
-        running = {task.spec_version: task.spec for task in view.tasks_of_service(service.id) if is_live(task)}
-        yield from (service.spec, *(replace(service.spec, task=task) for task in running.values()))
+        running = defaultdict[int, list[TaskSpec]](list)
+        for task in filter(is_live, view.tasks_of_service(service.id)):
+            running[task.spec_version].append(task.spec)
+        yield service.spec
+        yield from (replace(service.spec, task=same[0], replicas=len(same)) for same in running.values())
     for release in (item for item in view.all(Release) if item.state in ACTIVE and is_own(team, item.stack)):
         for way in (release, replace(release, state=State.REVERTING)):  # a cancellation reverts any release
             yield from filter(

@@ -238,6 +238,12 @@ async def test_ordinary_spec_is_accepted(world: ControlWorld, changes: dict) -> 
     [
         ("bind:/srv/a", {**bind("/srv/a/"), "labels": {"pyswarm.path./srv/a": "create"}}, bind("/srv/a/b")),
         ("bind:/srv/a", bind("/srv/a"), bind("/srv/a/link/..")),
+        ("bind:/srv/a", bind("/srv/a"), {"mounts": (Mount(MountType.BIND, "/srv/a", "/dev"),)}),
+        (
+            "bind:/dev/dri",
+            {"mounts": (Mount(MountType.BIND, "/dev/dri", "/dev/dri"),)},
+            {"mounts": (Mount(MountType.BIND, "/dev/dri", '{{"/proc"}}'),)},
+        ),
         ("cap:NET_ADMIN", {"cap_add": ("CAP_NET_ADMIN",)}, {"cap_add": ("SYS_ADMIN",)}),
         ("device:/dev/fuse", run(devices=("/dev/fuse",)), run(devices=("/dev/sda:/dev/fuse",))),
         ("label:traefik.*", {"labels": {"traefik.enable": "true"}}, {"labels": {"pyswarm.pins": ""}}),

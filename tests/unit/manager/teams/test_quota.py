@@ -172,4 +172,13 @@ def test_tasks_that_a_slow_update_has_not_replaced_still_count() -> None:
     small = web(networks=(), replicas=4, resources=ResourceRequirements(Resources(memory_bytes=10 * M)))
     shop.update(service.id, replace(small, update=UpdateConfig(delay=10**15)))
     shop.run(30)
+    assert usage_of(shop.store, shop.store.named(Team, "shop")).memory_bytes == 300 * M
+
+
+def test_one_large_task_can_become_several_small_ones() -> None:
+    shop = Shop()
+    set_team(shop, team(quota=Quota(memory_bytes=500 * M), limits=LIMITS, allow=("network:bridge",)))
+    service = shop.create(web(networks=(), replicas=1, resources=ResourceRequirements(Resources(memory_bytes=400 * M))))
+    shop.run(5)
+    shop.update(service.id, web(networks=(), replicas=4))
     assert usage_of(shop.store, shop.store.named(Team, "shop")).memory_bytes == 400 * M

@@ -89,11 +89,24 @@ def test_tmpfs_without_a_mode_gets_that_of_the_folder_that_it_hides(root, outsid
     assert list(given.values()) == [["mode=750"], ["mode=700"], [], ["mode=711"], []]
 
 
-@pytest.mark.parametrize(("volume", "is_refused"), [("/proc", True), ("/link/sys", True), ("/data", False)])
+@pytest.mark.parametrize(
+    ("volume", "is_refused"),
+    [
+        ("/proc", True),
+        ("/link/sys", True),
+        ("/top", True),
+        ("/files/out", True),
+        ("/files/in", False),
+        ("/data", False),
+    ],
+)
 def test_teams_image_cannot_lead_a_volume_into_the_systems_folders(
     tmp_path: Path, volume: str, is_refused: bool
 ) -> None:
-    (tmp_path / "link").symlink_to("/proc")
-    mounts = [{"destination": path} for path in ("/dev", "/dev/pts", volume)]
+    for link, target in {"link": "/proc", "top": "/", "source/out": "../dev", "source/in": "/data"}.items():
+        (tmp_path / link).parent.mkdir(exist_ok=True)
+        (tmp_path / link).symlink_to(target)
+    paths = ("/dev", "/dev/pts", "/files", volume)
+    mounts = [{"destination": path, "type": "bind", "source": str(tmp_path / "source")} for path in paths]
     with pytest.raises(TaskError, match="would replace") if is_refused else nullcontext():
         check_teams_targets(tmp_path, {volume}, mounts)

@@ -83,28 +83,37 @@ def prepare_targets(root: Path, mounts: Sequence[dict[str, Any]], working_folder
 
 
 def check_teams_targets(root: Path, volumes: Collection[str], mounts: Sequence[dict[str, Any]]) -> None:
-    """Raise TaskError if the image's volumes or links lead a mount into the system's folders."""
-    for path in (mount["destination"] for mount in mounts):
-        target, has_links = _resolved(root, path)
-        if (has_links or path in volumes) and is_system_path(str(target.relative_to(root))):
-            raise TaskError(f"the mount at {path} would replace a part of /proc, /sys or /dev: change the image")
+    """Raise TaskError if the image's volumes, or links in it or in a mount, lead a mount over the system's folders."""
+    earlier: list[tuple[Path, Path]] = []
+    for mount in mounts:
+        path = mount["destination"]
+        # The image's links count under a mount too, because they may be copied into it.
+        for target, has_links in (_resolved(root, path), _resolved(root, path, earlier)):
+            if (has_links or path in volumes) and (target == root or is_system_path(str(target.relative_to(root)))):
+                raise TaskError(f"the mount at {path} would replace a part of /proc, /sys or /dev: choose another path")
+        earlier.append((target, Path(mount["source"] if mount["type"] == "bind" else os.devnull)))
 
 
-def _resolved(root: Path, path: str) -> tuple[Path, bool]:
-    """Return the host's path for a container's `path`, which need not exist, and whether it has links."""
+def _resolved(root: Path, path: str, mounted: Sequence[tuple[Path, Path]] = ()) -> tuple[Path, bool]:
+    """Return the host's path for a container's `path`, which need not exist, and whether it has links.
+
+    `mounted` has the target and the source of each mount that hides a part of `root`.
+    """
     parts, done, links = list(PurePath(path).parts), root, 0
     while parts:
         name = parts.pop(0)
+        sources = (source / done.relative_to(at) for at, source in reversed(mounted) if done.is_relative_to(at))
+        entry = next(sources, done) / name
         if name.startswith("/"):
             done = root
         elif name == "..":
             done = root if done == root else done.parent
-        elif not (done / name).is_symlink():
+        elif not entry.is_symlink():
             done /= name
         elif (links := links + 1) > _MOST_LINKS:
             raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
         else:
-            parts[:0] = (done / name).readlink().parts
+            parts[:0] = entry.readlink().parts
     return done, links > 0
 
 

@@ -74,7 +74,7 @@ class TeamControl:
     """Has a part of `ControlApi`; all other calls raise PermissionDenied.
 
     The user sees the teams in which it has at least the role `least`. So a request for deployers cannot use the objects
-    of a team in which the user is a viewer. `on_change` gets the name of an object before it is changed.
+    of a team in which the user is a viewer. `on_change` gets the name of each changed or refused object.
     """
 
     def __init__(
@@ -109,6 +109,7 @@ class TeamControl:
         """Raise PermissionDenied unless the user may change the objects with these names."""
         for name in names:
             if self._rights.role_for(name) < Access.DEPLOYER:
+                self._on_change(name)
                 raise self._refusal(name)
 
     async def read_state(self) -> State:
@@ -322,8 +323,8 @@ class TeamControl:
         if team := next((team for team, _ in self._all_rights.teams if owns(team, stack_of(name))), None):
             return PermissionDenied(f"you may only view {quoted(name)}: an admin can grant deployer:{team.name}")
         return PermissionDenied(
-            f"{quoted(name)} belongs to none of your teams: {self._choices}, as in STACK_NAME or STACK/IMAGE. An admin "
-            "can add a stack with `pyswarm team update`"
+            f"{quoted(name)} belongs to none of your teams: {self._choices}. An object's name must begin with its "
+            "stack and _, an image's with its stack and /. An admin can add a stack with `pyswarm team update`"
         )
 
     @property

@@ -12,7 +12,6 @@ from manager.orchestrator.restart import is_filled
 from manager.queries.finding import Code, Finding, Severity, whole_seconds
 from manager.queries.tasks import (
     ended_by_itself,
-    host_of,
     in_order,
     is_dirty,
     is_live,
@@ -66,7 +65,7 @@ def failures(view: View, service: Service, now: int) -> Iterator[Finding]:
         message += f"; the new task has run for {whole_seconds(now - worst.newest.meta.updated_at)}"
         message += f", and the last one ended after {whole_seconds(ran)}" if (ran := run_time(last.status)) else ""
     is_undecided = severity is Severity.ERROR and is_wanted(worst.newest)
-    words, command = remedy(last, host_of(view, last))
+    words, command = remedy(view, last)
     yield Finding(Code.FAILURES, severity, message, words, last, is_undecided, command=command)
 
 

@@ -15,13 +15,16 @@ from core.model import (
     Service,
     Task,
     TaskState,
+    TeamSpec,
 )
 from core.settings.labels import STACK
-from core.units import format_duration
+from core.settings.teams import limits_of
+from core.units import format_duration, format_size
 from core.words import pluralize
 from manager.queries.finding import Remedy
 from manager.queries.ingress_network import ingress_bindings
-from manager.queries.tasks import is_dirty, was_evicted
+from manager.queries.tasks import host_of, is_dirty, was_evicted
+from manager.queries.teams import team_of
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
 from manager.state.store import View
@@ -64,6 +67,9 @@ _CORRECT_THE_FILE = (
     "if its registry needs a login, or the stored one has expired, deploy with --with-registry-auth"
 )
 _SOLVE = Remedy("solve this problem", _KEEP_AWAY)
+_RAISE_THE_LIMIT = Remedy(
+    "raise the service's memory limit, if it has one", "pyswarm service update --limit-memory SIZE {service}"
+)
 _POWER_LOSS = "its host lost power or was restarted"
 _REMOVED = "was removed, but not by pyswarm"
 _EXIT_CODES = {
@@ -99,9 +105,7 @@ _REMEDIES: dict[str, str | Remedy] = {
     "that have it, or publish the port without mode=host",
     "protocol not supported": "run `modprobe sctp` on {host}, or publish the port without mode=host: the engine can "
     "publish SCTP ports only if the kernel has SCTP sockets",
-    "(OOM)": Remedy(
-        "raise the service's memory limit, if it has one", "pyswarm service update --limit-memory SIZE {service}"
-    ),
+    "(OOM)": _RAISE_THE_LIMIT,
     "unhealthy container": Remedy(
         "correct the health check or the program; if the program starts slowly",
         "pyswarm service update --health-start-period DURATION {service}",
@@ -214,10 +218,14 @@ def _ingress_of(view: View, service: Service) -> set[str]:
     return {network.id for network in view.networks() if network.spec.ingress} if ingress_bindings(service) else set()
 
 
-def remedy(task: Task, host: str) -> Remedy:
-    """Return what to do about a failed task. `host` is the name of the task's node."""
-    found = _template(task)
+def remedy(view: View, task: Task) -> Remedy:
+    """Return what to do about a failed task."""
+    found, host = _template(task), host_of(view, task)
     words, command = found if isinstance(found, Remedy) else Remedy(found)
+    if found is _RAISE_THE_LIMIT and (team := team_of(view, task.service_name)):
+        limit = limits_of(team.spec, task.spec).memory_bytes
+        if limit != limits_of(TeamSpec(), task.spec).memory_bytes:
+            words = f"the service has no memory limit, so it gets its team's default, {format_size(limit)}; to set one"
     if command == _KEEP_AWAY and _is_bound_to_a_host(task):
         command = ""
     elif command == _KEEP_AWAY:

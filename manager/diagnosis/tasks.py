@@ -38,7 +38,7 @@ def of_task(view: View, task: Task, now: int) -> list[Finding]:
     """Return the findings about one task. Its explanation says why it has no node."""
     found, service = [], view.service(task.service_id)
     if has_failed(task):
-        words, command = remedy(task, host_of(view, task))
+        words, command = remedy(view, task)
         found = [Finding(Code.FAILURES, Severity.ERROR, reason_of(task), words, task, command=command)]
     elif is_live(task) and service is not None:
         shown = main_reason(filter(is_waiting, [task]))

@@ -100,7 +100,8 @@ class Rules:
     def no(self, what: str, flag: str = "") -> str:
         """Return the text of a broken rule. `flag` is that of `team update` with which an admin can lift it."""
         name = self._team.name
-        way = f"An admin can allow it with `pyswarm team update {name} {flag}`" if flag else "No exception allows it"
+        command = f"pyswarm team update {name} " if self._view.named(Team, name) else ""
+        way = f"An admin can allow it with `{command}{flag}`" if flag else "No exception allows it"
         return f"the policy of team {name} refuses {what}. {way}"
 
     def unless_allowed(self, exception: str, what: str) -> Iterator[str]:
@@ -133,10 +134,9 @@ class Rules:
         yield from self.of_fields(spec)
         yield from self._privileges(spec)
         for noun, name in _references(spec):
-            if noun == "secret" and not is_own(self._team, name):
-                yield from self.unless_allowed(f"secret:{name}", f"the secret {name}, which is not the team's")
-            elif not is_own(self._team, name):
-                yield self.no(f"the {noun} {name}, which is not the team's: begin its name with {stack_of(spec.name)}_")
+            if not is_own(self._team, name):
+                what = f"the {noun} {name}, which is not the team's: begin its name with {stack_of(spec.name)}_"
+                yield from self.unless_allowed(f"secret:{name}", what) if noun == "secret" else [self.no(what)]
         if not is_cluster_image(container.image) and (reason := why_no_registry_image(container.image)):
             yield self.no(reason)
         if spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
@@ -185,7 +185,8 @@ class Rules:
         allowed = [*LABELS[noun].split(), *(item[6:] for item in self._team.allow if item.startswith("label:"))]
         for key in (key for key in labels if key.lower().startswith(RESERVED_LABELS)):
             if not any(key.startswith(item[:-1]) if item.endswith("*") else key == item for item in allowed):
-                yield self.no(f"the {noun} label {quoted(key)}", f"--allow label:{key[:80]}")
+                exception = "'label:traefik.*'" if key.startswith("traefik.") else f"label:{key[:80]}"
+                yield self.no(f"the {noun} label {quoted(key)}", f"--allow {exception}")
 
     def of_values(self, what: str, values: Iterable[str]) -> Iterator[str]:
         allowed = VALUES[what].split()
@@ -233,10 +234,10 @@ class Rules:
             yield self.no(f"the published port {port}: use a route or an automatic port", f"--ports {port}")
 
     def _networks(self, spec: ServiceSpec) -> Iterator[str]:
-        sidecar = settings_of(spec).sidecar
+        sidecar, own = settings_of(spec).sidecar, stack_of(spec.name)
         needs_none = spec.task.networks or (sidecar is not None and NETWORK in sidecar.shares)
         for name in spec.task.node_networks or (() if needs_none else ("bridge",)):
-            what = f"the nodes' network {name}: attach the service to a network of the team"
+            what = f"the nodes' network {name}: attach the service to one of the team, like {own}_default"
             yield from self.unless_allowed(f"network:{name}", what)
         for reference in spec.task.networks:
             name = ref = reference.network_id
@@ -260,7 +261,8 @@ class Rules:
             if "{{" in source:
                 yield self.no(f"a template in the source of the bind mount at {mount.target}")
             elif not is_copy and not (source in HOST_FILES and mount.read_only and not bind.selinux):
-                what = f"the bind mount of {source}: use a volume, or `--project-paths copy` for a project's files"
+                way = "use a volume, or `--project-paths copy` for a project's files"
+                what = f"the bind mount of {source}: {'mount it read-only' if source in HOST_FILES else way}"
                 yield from self.unless_allowed(f"bind:{source.rstrip('/') or '/'}", what)
         elif "{{" in source and not re.search("[_.]", _volume_name(spec, mount)):
             yield self.no(f"the volume {source}: write {stack_of(spec.name)}_ before the template")

@@ -6,7 +6,7 @@ from dataclasses import astuple, replace
 from itertools import product
 
 from core.errors import FailedPrecondition, InvalidArgument
-from core.model import BackupTarget, Config, Image, Network, Router, Secret, Service, Team, TeamSpec, User, Volume
+from core.model import BackupTarget, Config, Image, Network, Role, Router, Secret, Service, Team, TeamSpec, User, Volume
 from core.settings import log_limit
 from core.settings.label_families import invalid, quoted
 from core.settings.labels import STACK
@@ -23,6 +23,7 @@ from manager.teams.policy import Named, named_by, rules_of_object
 
 _EXCEPTION = re.compile(r"gpus|global|(backup|network|secret|device|label):\S+|cap:(?!CAP_)[A-Z_]+|bind:(/|/.*[^/])")
 _MOST_ITEMS = 100
+_MOST_OBSTACLES = 10
 _SMALLEST_LIMITS = (10**7, 6 << 20, 1, log_limit.SMALLEST)
 """In the order of the fields of `TaskLimits`. Nodes refuse lower ones."""
 
@@ -34,8 +35,9 @@ def check_spec(view: View, spec: TeamSpec) -> None:
         for shared in _overlaps(spec, other):
             raise InvalidArgument(f"{shared} of team {other.name}: teams cannot share stacks, domains or ports")
     stored = view.named(Team, spec.name)
-    for obstacle in _obstacles(view, spec, stored.spec if stored else TeamSpec()):
-        raise FailedPrecondition(f"team {spec.name} cannot have these settings yet: {obstacle}")
+    if obstacles := list(dict.fromkeys(_obstacles(view, spec, stored.spec if stored else TeamSpec()))):
+        listed = "".join(f"\n  {text}" for text in obstacles[:_MOST_OBSTACLES])
+        raise FailedPrecondition(f"team {spec.name} cannot have these settings yet:{listed}")
 
 
 def objects_of(view: View, team: TeamSpec) -> dict[str, list[str]]:
@@ -55,8 +57,8 @@ def check_unused(view: View, team: Team) -> None:
     ]
     if users:
         raise FailedPrecondition(
-            f"{', '.join(sorted(users))} still have roles in {team.spec.name}: take them with `pyswarm user update`, "
-            "or remove the users"
+            f"these users still have roles in {team.spec.name}: {', '.join(sorted(users))}. Take the roles away with "
+            "`pyswarm user update`, or remove the users"
         )
 
 
@@ -75,6 +77,9 @@ def _check_values(spec: TeamSpec) -> None:
             raise invalid("ports", text, f"write them like 8000-8099, outside the automatic ports {automatic}")
     for constraint in (item for item in parse_constraints(spec.constraints) if not is_known(item.key)):
         raise invalid("constraint", str(constraint), "no node has this key; write it like node.role==worker")
+    for constraint in (item for item in parse_constraints(spec.constraints) if item.key.lower() == "node.role"):
+        if constraint.value.upper() not in Role.__members__:
+            raise invalid("constraint", str(constraint), "the roles are manager and worker")
     for text in (item for item in spec.allow if not _EXCEPTION.fullmatch(item)):
         forms = "backup:TARGET, network:NAME, secret:NAME, bind:/PATH, device:/PATH, cap:NET_ADMIN, label:KEY"
         raise invalid("exception", text, f"use {forms}, gpus or global")
@@ -110,9 +115,12 @@ def _obstacles(view: View, team: TeamSpec, former: TeamSpec) -> Iterator[str]:
     def is_new(name: str) -> bool:
         return is_own(team, name) and not is_own(former, name)
 
+    has_node = any(suits_team(team, node) for node in view.nodes())
     for service in view.services():
         name = service.spec.name
         running = {task.spec_version: task.spec for task in view.tasks_of_service(service.id) if is_live(task)}
+        if running and not has_node and is_own(team, name) and (is_new(name) or team.constraints != former.constraints):
+            yield f"its services would stop, because no node satisfies {', '.join(team.constraints)}"
         for spec in (service.spec, *(replace(service.spec, task=task) for task in running.values())):
             if is_new(name):
                 yield from (f"service {name}: {text}" for text in rules.of_service(spec))
@@ -136,7 +144,8 @@ def _obstacles(view: View, team: TeamSpec, former: TeamSpec) -> Iterator[str]:
         yield from (f"volume {name}: {text}" for text in rules.of_volume(volume.labels) if is_new(name))
         # Otherwise its tasks would stop, or start elsewhere without their data.
         if home is not None and not suits_team(team, home) and (is_new(name) or suits_team(former, home)):
-            yield f"volume {name} is on {hostname_of(home)}, outside the constraints: use `pyswarm volume move`"
+            move = f"pyswarm volume move --to NODE {name}"
+            yield f"volume {name} is on {hostname_of(home)}, outside the constraints: use `{move}`"
     for node in view.nodes():
         for local in (local for local in (node.volumes.volumes if node.volumes else ()) if local.options):
             if is_new(local.name):

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from functools import cached_property, lru_cache
+from functools import cache, cached_property, lru_cache
 from typing import Any, TypeVar, cast
 
 from core.model import (
@@ -63,7 +63,8 @@ class Visible:
         """A copy, which does not change."""
         store, tables = self._store, Tables()
         items: list[Any] = [item for kind in STORED if kind not in (Service, Task) for item in store.all(kind)]
-        items += (item for service in self._services for item in (service, *store.tasks_of_service(service.id)))
+        role_for = cache(self._rights.role_for)  # by name, because a task outlives its service while it stops
+        items += (*self._services, *(task for task in store.all(Task) if role_for(task.service_name)))
         for item in filter(None, map(self.shown, items)):
             tables.put(item)
         return View(tables)

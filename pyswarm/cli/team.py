@@ -131,8 +131,8 @@ def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]]
     if any(found["Spec"]["Limits"].values()):
         print_text(f"New tasks without limits get: {_limits(found['Spec']['Limits'])}.", err=True)
     risky = [item for item in spec["Allow"] if item.startswith(_GIVE_ROOT) and item not in allowed]
-    print_warnings(f"WARNING: with {item}, the team's deployers may become root on the nodes" for item in risky)
-    print_warnings(f"WARNING: {text}" for text in found["Violations"])
+    print_warnings(f"with {item}, the team's deployers may become root on the nodes" for item in risky)
+    print_warnings(found["Violations"])
 
 
 def _details(client: Client, name: str) -> api.TeamDetails:

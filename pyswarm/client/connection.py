@@ -350,7 +350,7 @@ def running_tasks_path(target: str) -> ApiPath[list[api.TaskName]]:
 
 
 def _how_to_start(socket_path: str) -> str:
-    remote = "To use another machine, add `-H ssh://USER@HOST`, or see `pyswarm context`."
+    remote = "To use another machine, add `-H ssh://USER@HOST`, or see `pyswarm context` and `pyswarm login`."
     if sys.platform != "linux":
         return f"The daemon runs only on Linux. {remote}"
     if socket_path == DEFAULT_SOCKET:

@@ -86,3 +86,12 @@ def sidecars_of(client: Client, main: str) -> list[str]:
 def name_of(item: api.Service | api.Secret | api.Network) -> str:
     """Return the name of a service, network, secret or config."""
     return item["Spec"]["Name"] if "Spec" in item else item["Name"]
+
+
+def require_own(client: Client, name: str) -> None:
+    """Raise ApiError if the user may not change the stack or the object with this name. Nothing is changed.
+
+    The daemon hides other teams' objects, so a command would otherwise take them for missing.
+    """
+    if not client.is_admin:
+        client.post("/pyswarm/routes/check", {"Removed": [name]})

@@ -18,9 +18,15 @@ async def run_command(host: str, plan: Plan) -> None:
     shown = plan.show()["command"]
     log.info("change", command=shown)
     arguments = ["-m", "pyswarm", "--host", host, *plan.command, *plan.flags]
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, *arguments, cwd="/", stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE
-    )
+    try:
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, *arguments, cwd="/", stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE
+        )
+    except OSError as error:
+        raise FailedPrecondition(
+            f"the dashboard cannot start {sys.executable} ({error.strerror}). An admin must install pyswarm and its "
+            f"Python where all users can read them. Until then, run `{shown}` in a terminal"
+        ) from None
     try:
         async with asyncio.timeout(_SECONDS):
             _, error = await process.communicate()

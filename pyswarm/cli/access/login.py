@@ -53,6 +53,7 @@ def _described(user: api.Login) -> str:
 @command("whoami", "Show the user and the roles with which commands use the cluster.")
 @click.pass_obj
 def whoami(client: Client) -> None:
+    client.get("/version")  # fails if no daemon answers
     user = client.gateway
     print_text(_described(user) if user else f"admin, as everyone who can use {client.host}")
 

@@ -125,8 +125,9 @@ def token(client: Client, name: str, ttl: int | None, device: str) -> None:
 @click.argument("token_id", metavar="[ID]", required=False)
 @click.pass_obj
 def revoke(client: Client, name: str, token_id: str | None) -> None:
+    note = _what_to_replace(client, client.get(path_to(USERS, name))["Spec"]["Grants"])  # the token may be the caller's
     client.delete(f"{path_to(USERS, name)}/tokens", None if token_id is None else {"id": token_id})
-    print_text(name)
+    _print_with_note(name, note)
 
 
 @command("update", "Change a user. Connections with the former grants end.")
@@ -148,11 +149,12 @@ def update(
     spec = stored["Spec"]
     if missing := [grant for grant in grant_rm if grant not in spec["Grants"]]:
         raise InvalidArgument(f"{name} has no grant {missing[0]}, only: {', '.join(spec['Grants']) or 'none'}")
+    note = _what_to_replace(client, grant_rm) if grant_rm else ""
     spec["Grants"] = [*(grant for grant in spec["Grants"] if grant not in grant_rm), *grant_add]
     spec["Email"] = spec["Email"] if email is None else email
     spec["Claims"] |= mapping(claims)
     client.post(f"{path_to(USERS, name)}/update", spec, {"version": stored["Version"]["Index"]})
-    print_text(name)
+    _print_with_note(name, note)
 
 
 @command("ls", "List users.")
@@ -171,7 +173,7 @@ def _row(item: api.User) -> Row:
     return Row(
         Name=spec["Name"],
         Grants=",".join(spec["Grants"]),
-        Login=spec["Email"] or spec["Issuer"] or "invitation",
+        Login=spec["Email"] or spec["Issuer"] or "token",
         Tokens=f"{len(item['Tokens']) - invitations}" + (", invited" if invitations else ""),
     )
 
@@ -191,11 +193,15 @@ def remove(client: Client, names: tuple[str, ...]) -> None:
     def remove_one(name: str) -> None:
         note = _what_to_replace(client, client.get(path_to(USERS, name))["Spec"]["Grants"])
         client.delete(path_to(USERS, name))
-        print_text(name)
-        if note:
-            print_text(f"{name} could read {note}", err=True)
+        _print_with_note(name, note)
 
     fail_if(for_each(names, remove_one))
+
+
+def _print_with_note(name: str, note: str) -> None:
+    print_text(name)
+    if note:
+        print_text(f"{name} could read {note}", err=True)
 
 
 def _what_to_replace(client: Client, grants: Sequence[str]) -> str:

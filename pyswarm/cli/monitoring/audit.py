@@ -15,7 +15,7 @@ from pyswarm.common import api
 
 _SINCE = 6
 """A feature level (core.levels)."""
-_COLUMNS = ("Time", "User", "Address", "Action", "Object", "Result", "Fields")
+_COLUMNS = ("Time", "User", "TokenID", "Address", "Action", "Object", "Result", "Fields")
 _LISTING = Listing({name: name.upper() for name in _COLUMNS}, raw={})
 
 

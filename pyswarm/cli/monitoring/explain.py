@@ -65,8 +65,9 @@ def status(client: Client, strict: bool, shown_as: str) -> None:
         sections: dict[str, Iterable[api.Finding]] = {
             "Now": map(_with_subject, found) if found else [{"Message": "nothing needs attention", "Severity": NOTE}],
             "If a node fails": ({**item, "Message": f"{nodes}: {item['Message']}"} for nodes, item in by_nodes(risks)),
-            "Precautions": (item for item in risks if item["Subject"]["Type"] == "cluster"),
         }
+        if precautions := [item for item in risks if item["Subject"]["Type"] == "cluster"]:
+            sections["Precautions"] = precautions
         print_text("\n\n".join("\n".join([title, *indented(labelled(items))]) for title, items in sections.items()))
     if any(item["Severity"] == ERROR for item in found):
         raise click.exceptions.Exit(_HAS_ERRORS)

@@ -34,6 +34,7 @@ from pyswarm.client.deployment.service_calls import check_known_fields, check_se
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.inputs.families import FAMILIES
 from pyswarm.client.inputs.mounts import named_volumes
+from pyswarm.client.lookups import require_own
 from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.workloads import with_kept_count
 from pyswarm.common import api
@@ -65,6 +66,7 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
     if not stack.services:
         raise InvalidArgument("the files describe no services: add the section `services`, or choose a --profile")
     _check_names(stack, name)
+    _check_owner(client, stack, name)
     stack = with_implied_mounts(stack)
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
@@ -125,6 +127,19 @@ def _check_names(stack: Stack, name: str) -> None:
             Section(table, f"services.{key}").fail("", f"{problem}: rename one of them")
 
 
+def _check_owner(client: Client, stack: Stack, name: str) -> None:
+    """Raise an error if a team's user may not deploy this stack, or create one of its objects."""
+    require_own(client, name)
+    for part in ("networks", "secrets", "configs"):
+        for key, table in getattr(stack, part).items():
+            definition = Section(table, f"{part}.{key}")
+            try:
+                if "name" in table and not is_external(definition):
+                    require_own(client, object_name(name, key, definition))
+            except ApiError as error:
+                definition.fail("name", f"remove this key. {error.reason}")
+
+
 def _foreign_volumes(
     stack: Stack, name: str, services: Sequence[api.ServiceSpec], existing: Sequence[api.Service], is_safe: bool
 ) -> Iterator[str]:
@@ -165,7 +180,8 @@ def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None
             needed[min(missing)].fail(
                 "external",
                 f"{noun} {min(missing)} is declared as external, but could not be found: "
-                f"create it with `pyswarm {noun} create`",
+                f"create it with `pyswarm {noun} create`"
+                + ("" if client.is_admin else ". A team sees only its own, and secrets that an admin has allowed"),
             )
 
 

@@ -10,7 +10,7 @@ from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError, unless_not_found
-from pyswarm.client.lookups import Supporting, name_of, objects_of
+from pyswarm.client.lookups import Supporting, name_of, objects_of, require_own
 from pyswarm.client.paths import folders_used_by
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.volumes import kept_volumes
@@ -29,6 +29,7 @@ def remove_stack(
 
     Its volumes are deleted only `with_volumes`, which needs `wait`.
     """
+    require_own(client, stack)
     services = objects_of(client, "services", stack)
     others = {collection: objects_of(client, collection, stack) for collection in SUPPORTING_COLLECTIONS}
     services += client.get("/services", {"filters": {"label": {f"{OF_STACK}={stack}": True}}})

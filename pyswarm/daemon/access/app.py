@@ -1,5 +1,6 @@
 """The application of the socket to which the gateway connects its clients."""
 
+import re
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, cast
@@ -42,11 +43,14 @@ OWN_ROUTES: tuple[Route, ...] = (
 )
 """For every user."""
 _ADVICE = {
-    "builds": "build on a node: use `--builder client`",
-    "archive": "copy files with `cp`: use `exec -i` with `tar` or `cat`",
-    "containers": "use a node's own containers: deploy a service, or use `pyswarm stack run`",
+    "/builds": "build on a node: use `--builder client`",
+    "/archive$": "copy files with `cp`: use `exec -i` with `tar` or `cat`",
+    "/containers/": "use a node's own containers: see `pyswarm stack ps`, and start one with `pyswarm stack run`",
+    "(?<!/pyswarm)/volumes$": "list a node's own volumes: use `pyswarm volume ls`",
+    "/images/json$": "list a node's own images: use `pyswarm image ls`",
+    "/pyswarm/(users|audit)": "manage users, and read the audit trail",
 }
-"""What a user tries to do, by a word in the path."""
+"""What a user tries to do, by a pattern for the path."""
 
 
 class _PerRequest:
@@ -103,8 +107,7 @@ class _UsersDispatcher(Dispatcher):
     def _team_node(self, request: web.Request, caller: Caller, least: Access) -> TeamNode:
         """Return the node for a request that needs the role `least`. Raises PermissionDenied."""
         if least is Access.ADMIN:
-            words = request.path.split("/")
-            advice = next((text for word, text in _ADVICE.items() if word in words), "")
+            advice = next((text for part, text in _ADVICE.items() if re.search(part, request.path)), "")
             raise PermissionDenied(f"only admins may {advice or f'call {request.method} {request.path}'}")
         if max(caller.rights.highest, Access.VIEWER) < least:
             raise PermissionDenied(f"{caller.name} may only view: an admin can grant deployer:TEAM")

@@ -35,7 +35,7 @@ async def test_invitation_works_once_and_gives_a_private_token(gateway: RunningG
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     shown = (await ana("context", "inspect")).stdout + (await pyswarm("user", "inspect", "ana")).stdout
     assert token[4:] not in shown + repr(dump(gateway.cluster.store.named(User, "ana")))
-    assert (await pyswarm("user", "ls")).lines[1] == "ana deployer:shop,viewer:blog invitation 1"
+    assert (await pyswarm("user", "ls")).lines[1] == "ana deployer:shop,viewer:blog token 1"
     await ana("logout")
     assert (gateway.cluster.store.named(User, "ana").tokens, file.exists()) == ((), False)
 

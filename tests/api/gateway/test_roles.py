@@ -186,6 +186,11 @@ async def test_deployer_works_with_its_stack_and_no_other(gateway: RunningGatewa
         assert refused.exit != 0, stack
         assert "use one of the stacks shop" in refused.stderr or "policy" in refused.stderr, refused.stderr
     assert "exec -i" in (await ana.run("cp", "shop_web:/etc", "-")).stderr
+    foreign = await ana.run("stack", "rm", "blog")
+    assert (foreign.exit, foreign.stdout, "none of your teams" in foreign.stderr) == (1, "", True)
+    (named := tmp_path / "named.yaml").write_text("networks:\n  back: {name: backend}")
+    refused = await ana.run("stack", "plan", "-c", file, "-c", str(named), "shop")
+    assert "named.yaml:2: networks.back.name: remove this key" in refused.stderr
     await ana("stack", "rm", "shop")
     assert {service.spec.name for service in gateway.cluster.store.all(Service)} == {f"blog_{MARKER}"}
     assert [secret.spec.name for secret in gateway.cluster.store.all(Secret)] == [f"blog_{MARKER}-key"]

@@ -17,17 +17,26 @@ from core.model import (
     NodeVolumes,
     PortConfig,
     Quota,
+    ResourceRequirements,
+    Resources,
     Role,
     Router,
     RouterSpec,
     RunOptions,
     Service,
     Subnet,
+    Task,
     TaskLimits,
+    TaskState,
+    TaskStatus,
     Volume,
     VolumeSpec,
 )
 from core.settings.labels import STACK
+from core.settings.teams import Access
+from manager.diagnosis.remedies import remedy
+from manager.teams.rights import Rights
+from manager.teams.visible import Visible
 from tests.unit.manager.teams.shop_team import new_world, put_team, request_id, team, web
 
 BLOG = team("blog", stacks=("blog", "blog-pr-*"), domains=("*.blog.test",), ports=("9000-9099",))
@@ -104,3 +113,39 @@ async def test_team_cannot_give_up_a_stack_that_uses_its_other_objects() -> None
     await world.control.create_service(web("shop-2_web", mounts=(Mount(source="shop_data", target="/a"),)), b"1")
     with pytest.raises(FailedPrecondition, match="uses the volume shop_data"):
         await put_team(world, replace(both, stacks=("shop",)))
+
+
+@pytest.mark.parametrize("constraint", ["node.role==wroker", "node.labels.zone==none"])
+async def test_constraint_that_would_stop_all_services_is_refused(constraint: str) -> None:
+    world = await new_world(team())
+    await world.add_node("m", Role.MANAGER)
+    await world.add_task("task", await world.control.create_service(web(), request_id()))
+    with pytest.raises((InvalidArgument, FailedPrecondition), match=r"the roles are|services would stop"):
+        await put_team(world, team(constraints=(constraint,)))
+    await put_team(world, team(constraints=("node.role==manager",)))
+
+
+async def test_new_team_learns_all_obstacles_with_the_flags_of_its_own_command() -> None:
+    world = await new_world()
+    await world.control.create_service(web(cap_add=("NET_ADMIN", "SYS_TIME")), request_id())
+    with pytest.raises(FailedPrecondition, match=r"`--allow cap:NET_ADMIN`\n.*`--allow cap:SYS_TIME`"):
+        await put_team(world, team())
+
+
+async def test_team_sees_the_tasks_of_its_removed_service_until_they_have_stopped() -> None:
+    world = await new_world(team())
+    service = await world.control.create_service(web(), request_id())
+    await world.add_task("task", service)
+    await world.control.remove_service(service.id)
+    for owner, ids in ((team(), ["task"]), (team(stacks=("blog",)), [])):
+        view = Visible(world.store, Rights(teams=((owner, Access.DEPLOYER),))).view
+        assert [task.id for task in view.tasks()] == ids
+
+
+async def test_oom_kill_names_the_default_limit_of_the_team() -> None:
+    world = await new_world(team(limits=TaskLimits(memory_bytes=64 << 20)))
+    killed = TaskStatus(state=TaskState.FAILED, err="it used more memory than its limit (OOM)")
+    task = Task("task", spec=web().task, service_name="shop_web", status=killed)
+    assert "its team's default, 64MiB" in remedy(world.store, task)[0]
+    limited = replace(task.spec, resources=ResourceRequirements(Resources(memory_bytes=10 << 20)))
+    assert "team" not in remedy(world.store, replace(task, spec=limited))[0]

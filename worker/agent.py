@@ -224,6 +224,8 @@ class Agent:
 
     async def _start(self) -> None:
         await self._node.describe()
+        if self._node.description.engine_error and self._database.tasks():
+            await self._node.wait_for_engine()  # the leader would replace the tasks, although the host may just be busy
         self._worker.resume()
 
     async def _hold_session(self, addr: str, timeouts: Timeouts) -> None:

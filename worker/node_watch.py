@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 from collections.abc import Callable
+from contextlib import suppress
 
 from core.faults import describe
 from core.logs import logger
@@ -49,6 +50,14 @@ class NodeWatch:
     async def describe(self) -> None:
         """Set `description` for the first time. An engine that does not answer counts as down at once."""
         self.description = await self._describe()
+
+    async def wait_for_engine(self) -> None:
+        """Repeat `describe` until the engine answers, for at most ENGINE_GRACE."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ENGINE_GRACE):
+                while self.description.engine_error:
+                    await asyncio.sleep(DOWN_PERIOD)
+                    await self.describe()
 
     def check_now(self) -> None:
         self._wake.set()

@@ -57,7 +57,7 @@ def test_cluster_is_updated_node_by_node_while_it_is_used(released: Cluster) -> 
     assert requests.written
     assert requests.written <= {item["Spec"]["Name"] for item in released.api("m1").get("/configs")}
     after = {host.name: set(released.containers(host.name)) for host in released.hosts}
-    assert after == before, released.pyswarm("m1", "service", "ps", "--no-trunc", "web")
+    assert after == before, released.pyswarm("m1", "service", "history", "web")
 
     wait_for("the newer option is accepted", ignoring_errors(lambda: _forbid_new_privileges(released)))
     (container, *_) = wait_for(

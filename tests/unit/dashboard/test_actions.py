@@ -3,8 +3,9 @@ from typing import Any
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from pyswarm.dashboard.actions import plan, reads_for_plan
+from pyswarm.dashboard.actions import Plan, plan, reads_for_plan
 from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.commands import run_command
 from pyswarm.dashboard.views.buttons import fingerprint, node_buttons, service_buttons
 from tests.support.data.dashboard_data import cluster, node, service, task, volume
 
@@ -170,3 +171,9 @@ def test_buttons_fit_the_object(found: Cluster):
         "remove",
     ]
     assert names(node_buttons(found.nodes["id-w1"])) == ["drain"]
+
+
+async def test_command_that_cannot_start_says_what_to_do(monkeypatch, tmp_path) -> None:
+    monkeypatch.setattr("sys.executable", str(tmp_path))
+    with pytest.raises(FailedPrecondition, match=r"Permission denied.*run `pyswarm service rm web`"):
+        await run_command("unix:///none", Plan(["service", "rm", "web"], ""))

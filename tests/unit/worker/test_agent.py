@@ -311,6 +311,21 @@ async def test_short_outage_of_the_engine_is_not_reported(cluster, executor, sta
     assert not session.cancelled
 
 
+@pytest.mark.parametrize(("seconds", "error"), [(ENGINE_GRACE - 3, ""), (ENGINE_GRACE + 2, "timeout")])
+async def test_restarted_agent_with_tasks_waits_for_a_slow_engine(cluster, executor, start_agent, seconds, error):
+    database = MemoryDatabase()
+    first = start_agent(database=database)
+    session = await open_session(cluster)
+    session.complete(make_task("a"))
+    await session.until(lambda s: state(s, "a") == S.RUNNING)
+    await start_agent.stop(first)
+    executor.set_down("timeout")
+    start_agent(database=database)
+    await asyncio.sleep(seconds)
+    executor.set_down("")
+    assert (await open_session(cluster)).received[0].register.description.engine_error == error
+
+
 async def test_long_outage_of_the_engine_and_its_end_are_reported(cluster, executor, start_agent):
     start_agent()
     await open_session(cluster)

@@ -32,7 +32,7 @@ from manager.orchestrator.ordered import ORDERED
 from manager.queries.tasks import example_task, host_of, is_dead, is_live
 from manager.scheduler.verdicts import verdicts
 from manager.state.controller_runner import ControllerRunner
-from manager.state.store import Transaction
+from manager.state.store import Transaction, View
 from manager.storage.paths import advice
 from manager.storage.volumes import problems
 
@@ -63,6 +63,7 @@ def explain_service(scratch: Scratch, service: Service) -> Explanation:
         message=_message(service, waiting, len(tasks), found),
         nodes=tuple(
             _with_failures(
+                scratch.tx,
                 verdict,
                 failed,
                 is_partial,
@@ -91,7 +92,7 @@ def explain_task(scratch: Scratch, task: Task) -> Explanation:
             message += f", but its node {host_of(scratch.tx, task)} is down"
         message += f": {reason}" if (reason := reason_of(task)) else ""
         if has_failed(task):
-            message += f": {remedy(task, host_of(scratch.tx, task))}"
+            message += f": {remedy(scratch.tx, task)}"
     else:
         message = "the task was stopped before it had a node"
     found = _verdicts(scratch, task) if waits else ()
@@ -152,12 +153,12 @@ def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:
 
 
 def _with_failures(
-    verdict: NodeVerdict, failed: Sequence[Task], is_partial: bool, problems: Iterable[str], now: int
+    view: View, verdict: NodeVerdict, failed: Sequence[Task], is_partial: bool, problems: Iterable[str], now: int
 ) -> NodeVerdict:
     """`is_partial` is true if more tasks have failed than `failed`."""
     here = [task for task in failed if task.node_id == verdict.node_id]
     prefix = "at least " if is_partial else ""
-    failures = f"{prefix}{describe(here, now)}: {remedy(here[-1], verdict.hostname)}" if here else ""
+    failures = f"{prefix}{describe(here, now)}: {remedy(view, here[-1])}" if here else ""
     return replace(verdict, failures="; ".join(filter(None, (failures, *problems))))
 
 

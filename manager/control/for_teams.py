@@ -59,6 +59,7 @@ from manager.teams.visible import Views, Visible
 T = TypeVar("T", bound=StoreObject)
 
 _SUBJECTS = (SubjectKind.NODE, SubjectKind.VOLUME, SubjectKind.IMAGE, SubjectKind.STACK, SubjectKind.TEAM)
+_NAME_RULE = "An object's name must begin with its stack and _, an image's with its stack and /. "
 _ACTIONS = (
     *(VolumeAction.UPDATE, VolumeAction.MOVE, VolumeAction.CANCEL),
     *(VolumeAction.BACKUP, VolumeAction.RESTORE, VolumeAction.REMOVE),
@@ -317,14 +318,15 @@ class TeamControl:
     def _require_stack(self, stack: str) -> None:
         if stack_of(stack) != stack:
             raise PermissionDenied(f"a team's stack cannot be named {quoted(stack)}: {self._choices}")
-        self.require(stack)
+        if self._rights.role_for(stack) < Access.DEPLOYER:
+            raise self._refusal(stack, rule="")
 
-    def _refusal(self, name: str) -> PermissionDenied:
+    def _refusal(self, name: str, rule: str = _NAME_RULE) -> PermissionDenied:
         if team := next((team for team, _ in self._all_rights.teams if owns(team, stack_of(name))), None):
             return PermissionDenied(f"you may only view {quoted(name)}: an admin can grant deployer:{team.name}")
         return PermissionDenied(
-            f"{quoted(name)} belongs to none of your teams: {self._choices}. An object's name must begin with its "
-            "stack and _, an image's with its stack and /. An admin can add a stack with `pyswarm team update`"
+            f"{quoted(name)} belongs to none of your teams: {self._choices}. {rule}An admin can add a stack with "
+            "`pyswarm team update`"
         )
 
     @property

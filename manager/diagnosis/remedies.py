@@ -222,15 +222,21 @@ def remedy(view: View, task: Task) -> Remedy:
     """Return what to do about a failed task."""
     found, host = _template(task), host_of(view, task)
     words, command = found if isinstance(found, Remedy) else Remedy(found)
-    if found is _RAISE_THE_LIMIT and (team := team_of(view, task.service_name)):
-        limit = limits_of(team.spec, task.spec).memory_bytes
-        if limit != limits_of(TeamSpec(), task.spec).memory_bytes:
-            words = f"the service has no memory limit, so it gets its team's default, {format_size(limit)}; to set one"
+    if default := exceeded_default(view, task):
+        words = f"{default}; to set one"
     if command == _KEEP_AWAY and _is_bound_to_a_host(task):
         command = ""
     elif command == _KEEP_AWAY:
         words += ", or keep the service's tasks off this node"
     return Remedy(*(text.format(host=host, service=task.service_name) for text in (words, command)))
+
+
+def exceeded_default(view: View, task: Task) -> str:
+    """Return a text about its team's default memory limit if the task was killed for exceeding it."""
+    if _template(task) is not _RAISE_THE_LIMIT or (team := team_of(view, task.service_name)) is None:
+        return ""
+    own, limit = (limits_of(spec, task.spec).memory_bytes for spec in (TeamSpec(), team.spec))
+    return f"the service has no memory limit, so it gets its team's default, {format_size(limit)}" * (own != limit)
 
 
 def _template(task: Task) -> str | Remedy:

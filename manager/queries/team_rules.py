@@ -185,8 +185,10 @@ class Rules:
         allowed = [*LABELS[noun].split(), *(item[6:] for item in self._team.allow if item.startswith("label:"))]
         for key in (key for key in labels if key.lower().startswith(RESERVED_LABELS)):
             if not any(key.startswith(item[:-1]) if item.endswith("*") else key == item for item in allowed):
-                exception = "'label:traefik.*'" if key.startswith("traefik.") else f"label:{key[:80]}"
-                yield self.no(f"the {noun} label {quoted(key)}", f"--allow {exception}")
+                what, exception = f"the {noun} label {quoted(key)}", f"label:{key[:80]}"
+                if key.startswith("traefik."):
+                    what, exception = f"{what}: use x-routes instead", "'label:traefik.*'"
+                yield self.no(what, f"--allow {exception}")
 
     def of_values(self, what: str, values: Iterable[str]) -> Iterator[str]:
         allowed = VALUES[what].split()

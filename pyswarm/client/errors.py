@@ -7,6 +7,7 @@ from core.errors import KIND_HEADER, OUT_OF_SEQUENCE, SERVICE_HEADER, FailedPrec
 from pyswarm.client.formatting import with_own_commands
 from pyswarm.client.older_errors import kind_from, service_from
 
+FORBIDDEN = 403
 NOT_FOUND = 404
 UNAVAILABLE = 503
 

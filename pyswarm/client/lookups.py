@@ -6,7 +6,7 @@ from typing import Literal, overload
 from core.settings.labels import STACK
 from core.settings.sidecars import SIDECAR_OF
 from pyswarm.client.connection import Client, path_to
-from pyswarm.client.errors import OperationFailed
+from pyswarm.client.errors import FORBIDDEN, ApiError, OperationFailed
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 
@@ -88,10 +88,15 @@ def name_of(item: api.Service | api.Secret | api.Network) -> str:
     return item["Spec"]["Name"] if "Spec" in item else item["Name"]
 
 
-def require_own(client: Client, name: str) -> None:
-    """Raise ApiError if the user may not change the stack or the object with this name. Nothing is changed.
+def require_own(client: Client, stack: str) -> None:
+    """Raise ApiError if the user may not change this stack. Nothing is changed.
 
     The daemon hides other teams' objects, so a command would otherwise take them for missing.
     """
-    if not client.is_admin:
-        client.post("/pyswarm/routes/check", {"Removed": [name]})
+    if client.is_admin:
+        return
+    try:
+        client.post(f"{path_to('/pyswarm/stacks', stack)}/releases", {}, {"dryRun": True})
+    except ApiError as error:
+        if error.status == FORBIDDEN:  # other errors are about the empty release
+            raise

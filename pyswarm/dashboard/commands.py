@@ -22,9 +22,9 @@ async def run_command(host: str, plan: Plan) -> None:
         process = await asyncio.create_subprocess_exec(
             sys.executable, *arguments, cwd="/", stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE
         )
-    except OSError as error:
+    except OSError as problem:
         raise FailedPrecondition(
-            f"the dashboard cannot start {sys.executable} ({error.strerror}). An admin must install pyswarm and its "
+            f"the dashboard cannot start {sys.executable} ({problem.strerror}). An admin must install pyswarm and its "
             f"Python where all users can read them. Until then, run `{shown}` in a terminal"
         ) from None
     try:

@@ -395,7 +395,7 @@ def migrations_at_each_deployment(patch: pytest.MonkeyPatch) -> None:
 
 def endless_releases(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(steps, "_finish", lambda tx, release: None)
-    patch.setattr(steps, "_expired", lambda release, verdicts, now: None)
+    patch.setattr(steps, "_expired", lambda *_: None)
 
 
 def incomplete_reverts(patch: pytest.MonkeyPatch) -> None:

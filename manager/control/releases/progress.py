@@ -12,7 +12,7 @@ from core.units import format_duration
 from manager.control.releases.one_shots import busy_one_shots, is_busy
 from manager.control.services import port_holders
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
-from manager.diagnosis.remedies import has_failed, reason_of
+from manager.diagnosis.remedies import exceeded_default, has_failed, reason_of
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
@@ -201,7 +201,7 @@ class Judge:
             message = reason or status.update_failure or (status.cause.message if status.cause else "its tasks fail")
         else:
             host = f" on {host_of(self._view, task)}" if task.node_id else ""
-            reason = reason or reason_of(task)
+            reason = "; ".join(filter(None, (reason or reason_of(task), exceeded_default(self._view, task))))
             was_ready = task.status.readiness is not None and task.status.readiness.state is ReadyState.READY
             when = " while it served clients" if was_ready and task.status.started_at else ""
             message = f"task {task.service_name}.{task.place}{host} failed{when}: {reason}"

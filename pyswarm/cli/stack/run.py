@@ -23,6 +23,7 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.one_offs import spec_from_files
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
+from pyswarm.client.lookups import require_own
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 
@@ -72,6 +73,7 @@ def _find_spec(client: Client, service: str, given: Mapping[str, FlagValue]) -> 
         stack = given["stack"] or (specs[service]["Labels"][STACK] if service in specs else default_stack(given))
     except click.UsageError as error:
         raise NotFound(f"no deployed service has the name {service}; with --stack, {error.message}") from None
+    require_own(client, stack)
     names = (service, service_name(stack, service))
     options = DeployOptions(**{name: given[name] for name in DeployOptions._fields if name in given})
     if not any(given[flag] for flag in _READS_FILES):

@@ -4,9 +4,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from typing import NamedTuple
 
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, PermissionDenied
 from core.host_addresses import PortHolders, with_address
 from core.settings.labels import STACK
+from core.settings.teams import stack_of
 from pyswarm.client.compose.differences import short_starts
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.families import lost_settings, mistaken_keys
@@ -129,13 +130,18 @@ def _check_names(stack: Stack, name: str) -> None:
 
 def _check_owner(client: Client, stack: Stack, name: str) -> None:
     """Raise an error if a team's user may not deploy this stack, or create one of its objects."""
-    require_own(client, name)
+    try:
+        require_own(client, name)
+    except ApiError as error:
+        raise PermissionDenied(
+            f"{error.reason}. Without a name after the command, the project names the stack"
+        ) from None
     for part in ("networks", "secrets", "configs"):
         for key, table in getattr(stack, part).items():
             definition = Section(table, f"{part}.{key}")
             try:
                 if "name" in table and not is_external(definition):
-                    require_own(client, object_name(name, key, definition))
+                    require_own(client, stack_of(object_name(name, key, definition)))
             except ApiError as error:
                 definition.fail("name", f"remove this key. {error.reason}")
 

@@ -16,6 +16,7 @@ from manager.control.for_teams import TeamControl
 from manager.teams.policy import check_image
 from pyswarm.common.http import as_json, json_response, parse_json, read_body
 from pyswarm.daemon.api.handlers import networks, services
+from pyswarm.daemon.http.audit import note
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, new_request_id
@@ -107,7 +108,9 @@ async def look_up_image(request: web.Request) -> web.StreamResponse:
 async def check_services(request: web.Request) -> web.Response:
     """Check specs of the user's own services."""
     specs = body if isinstance(body := await read_body(request), list) else []
-    cast(TeamControl, control(request)).require(*(Fields(spec).text("Name") for spec in specs))
+    names = [Fields(spec).text("Name") for spec in specs]
+    note(request, ",".join(names))
+    cast(TeamControl, control(request)).require(*names)
     return await services.check(request)
 
 

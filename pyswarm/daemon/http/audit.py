@@ -52,7 +52,7 @@ ENTRY: web.RequestKey[Entry] = web.RequestKey("audit_entry")
 def note(request: web.Request, name: str, fields: Sequence[str] = ()) -> None:
     """Name the request's object and its changed parts in the audit trail."""
     if (entry := request.get(ENTRY)) is not None:
-        entry.name, entry.fields = name, fields
+        entry.name, entry.fields = name, fields or entry.fields
 
 
 def record(request: web.Request, status: int) -> None:

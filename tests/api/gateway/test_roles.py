@@ -188,6 +188,7 @@ async def test_deployer_works_with_its_stack_and_no_other(gateway: RunningGatewa
     assert "exec -i" in (await ana.run("cp", "shop_web:/etc", "-")).stderr
     foreign = await ana.run("stack", "rm", "blog")
     assert (foreign.exit, foreign.stdout, "none of your teams" in foreign.stderr) == (1, "", True)
+    assert "none of your teams" in (await ana.run("stack", "run", "--stack", "blog", "web")).stderr
     (named := tmp_path / "named.yaml").write_text("networks:\n  back: {name: backend}")
     refused = await ana.run("stack", "plan", "-c", file, "-c", str(named), "shop")
     assert "named.yaml:2: networks.back.name: remove this key" in refused.stderr

@@ -18,6 +18,7 @@ from manager.storage.volumes import problems
 from manager.storage.volumes.findings import of_tasks
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
+from pyswarm.daemon.http.audit import note
 from pyswarm.daemon.http.request import control, filters, flag
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.service import read_service_spec
@@ -63,6 +64,8 @@ async def command(request: web.Request) -> web.Response:
     """
     cluster, action = control(request), VolumeAction[request.path.rpartition("/")[2].upper()]
     wanted = read_command(action, request.match_info["ref"], await read_body(request))
+    if wanted.new_name:
+        note(request, wanted.name, ["new_name"])
     await cluster.command_volume(wanted)
     try:
         return await _respond_volume(request, wanted.new_name or wanted.name)
@@ -84,6 +87,8 @@ async def remove(request: web.Request) -> web.Response:
         copy_id=request.query.get("copy", ""),
         force=flag(request, "force"),
     )
+    if wanted.copy_id:
+        note(request, wanted.name, ["copy_id"])
     await control(request).command_volume(wanted)
     return done(204)
 

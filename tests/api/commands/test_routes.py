@@ -214,7 +214,7 @@ async def test_secret_of_a_password_must_exist_stay_and_be_valid(pyswarm: Pyswar
     await pyswarm("secret", "update", "users", "-", stdin=f"ana:{BCRYPT}\n\n")
     await pyswarm(*create)
     assert (await pyswarm("route", "ls", "--format={{.Password}}")).stdout == "users\n"
-    assert "as the password of a.test/" in (await pyswarm.run("secret", "rm", "users")).stderr
+    assert "web, as the password of a route" in (await pyswarm.run("secret", "rm", "users")).stderr
     refusals = {
         "ana:$apr1$hidden$0123456789012345678901": "line 1 has no bcrypt",
         "hidden": "line 1 is not USER:HASH",

@@ -46,13 +46,18 @@ def violations(view: View, spec: ServiceSpec) -> list[str]:
 
 def violations_of_task(view: View, task: Task) -> list[str]:
     """Return the rules that a task, or a member of its group, breaks. It may run with an earlier spec."""
-    if (service := view.service(task.service_id)) is None:
-        return violations(view, ServiceSpec(task.service_name, task.spec.service_labels, task.spec))
     main = (task.main and view.task(task.main.id)) or task
-    group = [(item, view.service(item.service_id)) for item in (main, *view.find(Task, "main", main.id))]
-    specs = [replace(owner.spec, task=item.spec) for item, owner in group if owner is not None]
-    specs += [member.spec for member in members_of(view, main_of(view, service) or service)]
+    specs = [_spec_of(view, item) for item in (main, *view.find(Task, "main", main.id))]
+    if (service := view.service(task.service_id)) is not None:
+        specs += [member.spec for member in members_of(view, main_of(view, service) or service)]
     return list(dict.fromkeys(text for spec in specs for text in violations(view, spec)))
+
+
+def _spec_of(view: View, task: Task) -> ServiceSpec:
+    """Return the spec with which a task runs, also after its service was removed."""
+    if (service := view.service(task.service_id)) is None:
+        return ServiceSpec(task.service_name, task.spec.service_labels, task.spec)
+    return replace(service.spec, task=task.spec)
 
 
 def findings_of(view: View, service: Service) -> Iterator[Finding]:

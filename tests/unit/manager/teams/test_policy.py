@@ -21,6 +21,7 @@ from core.model import (
     Hook,
     ImageSpec,
     LogDriver,
+    MainTask,
     Mount,
     MountType,
     NetworkReference,
@@ -42,6 +43,7 @@ from core.model import (
     ServiceDependency,
     ServiceMode,
     Subnet,
+    Task,
     TmpfsOptions,
     Ulimit,
     Volume,
@@ -477,6 +479,13 @@ async def test_after_a_stricter_policy_a_service_can_only_be_corrected_or_scaled
     corrected = await world.change_service(service, task=web().task)
     assert violations(world.store, corrected.spec) == []
     assert violations_of_task(world.store, world.store.task("task")), "the old task still runs"
+
+
+async def test_sidecar_of_a_violating_task_stays_closed_after_their_services_are_removed(world: ControlWorld) -> None:
+    main = Task("main", service_name="shop_web", spec=web(**bind("/")).task)
+    sidecar = Task("side", service_name="shop_side", spec=web("shop_side").task, main=MainTask("main", ("volumes",)))
+    await world.change(lambda tx: [tx.create(main), tx.create(sidecar)])
+    assert "bind mount of /" in violations_of_task(world.store, sidecar)[0]
 
 
 def _dataclasses(hint) -> set[type]:

@@ -95,6 +95,7 @@ def test_tmpfs_without_a_mode_gets_that_of_the_folder_that_it_hides(root, outsid
         ("/proc", True),
         ("/link/sys", True),
         ("/top", True),
+        ("/back", True),
         ("/files/out", True),
         ("/files/in", False),
         ("/data", False),
@@ -103,7 +104,13 @@ def test_tmpfs_without_a_mode_gets_that_of_the_folder_that_it_hides(root, outsid
 def test_teams_image_cannot_lead_a_volume_into_the_systems_folders(
     tmp_path: Path, volume: str, is_refused: bool
 ) -> None:
-    for link, target in {"link": "/proc", "top": "/", "source/out": "../dev", "source/in": "/data"}.items():
+    for link, target in {
+        "link": "/proc",
+        "top": "/",
+        "back": "/proc/net/../../self",
+        "source/out": "../dev",
+        "source/in": "/data",
+    }.items():
         (tmp_path / link).parent.mkdir(exist_ok=True)
         (tmp_path / link).symlink_to(target)
     paths = ("/dev", "/dev/pts", "/files", volume)

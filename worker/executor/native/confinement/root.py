@@ -97,7 +97,8 @@ def check_teams_targets(root: Path, volumes: Collection[str], mounts: Sequence[d
 def _resolved(root: Path, path: str, mounted: Sequence[tuple[Path, Path]] = ()) -> tuple[Path, bool]:
     """Return the host's path for a container's `path`, which need not exist, and whether it has links.
 
-    `mounted` has the target and the source of each mount that hides a part of `root`.
+    `mounted` has the target and the source of each mount that hides a part of `root`. With it, a path ends where it
+    would leave a system folder, because the kernel's links there may lead back.
     """
     parts, done, links = list(PurePath(path).parts), root, 0
     while parts:
@@ -107,6 +108,8 @@ def _resolved(root: Path, path: str, mounted: Sequence[tuple[Path, Path]] = ()) 
         if name.startswith("/"):
             done = root
         elif name == "..":
+            if mounted and is_system_path(str(done.relative_to(root))):
+                break
             done = root if done == root else done.parent
         elif not entry.is_symlink():
             done /= name

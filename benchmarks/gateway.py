@@ -39,7 +39,7 @@ def measure(folder: Path, rounds: int) -> dict[str, dict[str, float]]:
             "socket": {"PYSWARM_HOST": f"unix://{cluster.host('m1').path(DEFAULT_SOCKET)}"},
             "gateway": {},
             "ssh": {"PYSWARM_HOST": server.url, "PYSWARM_SSH_PERSIST": "0"},
-            "ssh_kept": {"PYSWARM_HOST": server.url, "PYSWARM_SSH_PERSIST": "30"},
+            "ssh_kept": {"PYSWARM_HOST": server.url, "PYSWARM_SSH_PERSIST": "30s"},
         }
         times = {name: {way: list[float]() for way in ways} for name in COMMANDS}
         for name, (stdin, words) in COMMANDS.items():

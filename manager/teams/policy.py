@@ -46,7 +46,8 @@ def violations(view: View, spec: ServiceSpec) -> list[str]:
 
 def violations_of_task(view: View, task: Task) -> list[str]:
     """Return the rules that a task, or a member of its group, breaks. It may run with an earlier spec."""
-    main = (task.main and view.task(task.main.id)) or task
+    if (main := view.task(task.main.id) if task.main else task) is None:
+        return ["its main task is gone, so what they share is unknown"] if team_of(view, task.service_name) else []
     specs = [_spec_of(view, item) for item in (main, *view.find(Task, "main", main.id))]
     if (service := view.service(task.service_id)) is not None:
         specs += [member.spec for member in members_of(view, main_of(view, service) or service)]

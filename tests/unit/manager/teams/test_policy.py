@@ -486,6 +486,8 @@ async def test_sidecar_of_a_violating_task_stays_closed_after_their_services_are
     sidecar = Task("side", service_name="shop_side", spec=web("shop_side").task, main=MainTask("main", ("volumes",)))
     await world.change(lambda tx: [tx.create(main), tx.create(sidecar)])
     assert "bind mount of /" in violations_of_task(world.store, sidecar)[0]
+    await world.change(lambda tx: tx.delete(Task, "main"))
+    assert "main task is gone" in violations_of_task(world.store, sidecar)[0]
 
 
 def _dataclasses(hint) -> set[type]:

@@ -103,7 +103,7 @@ class TeamControl:
 
     @property
     def visible(self) -> Visible:
-        """What the user sees of this manager's store, without a read barrier."""
+        """Return the part of this manager's store that the user may see, without a read barrier."""
         return self._views.of(self._store, self._rights)
 
     def require(self, *names: str) -> None:

@@ -50,7 +50,7 @@ HIDDEN = "(hidden)"
 
 
 class Visible:
-    """What a user with `rights` sees of one state of `store`."""
+    """Filters one state of `store` for a user with `rights`."""
 
     def __init__(self, store: View, rights: Rights) -> None:
         self._store = store

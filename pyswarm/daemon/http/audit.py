@@ -37,7 +37,7 @@ log = logger("pyswarm.containers")
 
 @dataclass(slots=True)
 class Entry:
-    """What is known of a request's line in the audit trail."""
+    """Collects the parts of a request's line in the audit trail."""
 
     write: Callable[["Entry", int], None]
     """Takes the status of the response."""

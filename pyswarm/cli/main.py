@@ -61,7 +61,6 @@ _SECTIONS: dict[str, Lazy] = {
         "leave": ("pyswarm.cli.cluster.swarm", "leave", "Leave the cluster"),
         "update": ("pyswarm.cli.cluster.swarm", "update", "Change the cluster's settings"),
         "notify": ("pyswarm.cli.monitoring.notify", "notify", "Manage who gets messages about problems"),
-        "team": ("pyswarm.cli.team", "team", "Manage teams, with their policy and quota"),
         "router": ("pyswarm.cli.router", "router", "Configure the router, and Let's Encrypt"),
         "migrate": ("pyswarm.cli.migrate", "migrate", "Migrate from a Docker Swarm on the same machines"),
     },
@@ -71,6 +70,7 @@ _SECTIONS: dict[str, Lazy] = {
         "connect": ("pyswarm.cli.access.login", "connect", "Run `docker` or another tool with your login"),
         "logout": ("pyswarm.cli.access.login", "logout", "Revoke this machine's token"),
         "gateway": ("pyswarm.cli.access.gateway", "gateway", "Manage the HTTPS port at which users log in"),
+        "team": ("pyswarm.cli.team", "team", "Manage teams, with their policy and quota"),
         "user": ("pyswarm.cli.access.user", "user", "Invite and remove users"),
     },
     "This machine": {

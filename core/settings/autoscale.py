@@ -124,7 +124,7 @@ class Autoscale:
     requests: Target | None = setting(Metric.REQUESTS.label, _requests, "number",
         "Wanted requests per second of each task, through the service's routes.")
     down_after: int = setting(DOWN_AFTER, _down_after, "duration",
-        "How long the load must be low before the service shrinks.", default="5m", values="`30s` to `24h`")
+        "How long the load must be low before the service shrinks.", default="5m")
     # fmt: on
 
     def __post_init__(self) -> None:

@@ -50,11 +50,11 @@ class Canary:
     # fmt: off
     steps: tuple[int, ...] = setting(f"{PREFIX}steps", _steps, "percentages",
         "Give new tasks these shares of the routes' requests, like 10,50; 0,100 is blue-green.",
-        values="ascending percentages", is_list=True)
+        is_list=True)
     interval: int = setting(f"{PREFIX}interval", _interval, "duration",
-        "Shortest duration of a canary's step.", default="1m", values="a duration of at least `1s`")
+        "Shortest duration of a canary's step.", default="1m")
     max_errors: float = setting(f"{PREFIX}max_errors", _max_errors, "percentage",
-        "Share of a canary's requests that may fail.", default="1%", values="a percentage with its sign")
+        "Share of a canary's requests that may fail.", default="1%")
     is_manual: bool = setting(f"{PREFIX}promote", _is_manual, "auto|manual",
         "With manual, a canary's last step lasts until `service promote`.", default="auto", key="promote")
     # fmt: on

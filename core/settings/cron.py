@@ -60,9 +60,9 @@ class Cron:
     overlap: Overlap = setting(OVERLAP, _overlap, "skip|replace",
         "What a scheduled time does while a run has not ended.", default="skip")
     deadline: int = setting(f"{CRON}.deadline", _duration, "duration",
-        "How late a run may start.", default=DEFAULT_DEADLINE, values="a duration of at least `1s`")
+        "How late a run may start.", default=DEFAULT_DEADLINE)
     timeout: int | None = setting(TIMEOUT, _duration, "duration",
-        "Stop a run as failed after this time (default none).", values="a duration of at least `1s`")
+        "Stop a run as failed after this time (default none).")
     is_paused: bool = setting(PAUSED, boolean, "", "Start no scheduled runs.", default="false", key="paused")
     # fmt: on
 

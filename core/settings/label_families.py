@@ -44,7 +44,7 @@ class Setting(NamedTuple):
     """Raises InvalidArgument."""
     form: str
     """The name of the value in a command's help, such as `duration`. It is empty for a switch."""
-    help: str
+    help: str = ""
     default: str | None = None
     """As a user would write it."""
     values: str = ""

@@ -313,25 +313,17 @@ def _items(key: str, text: str, most: int) -> list[str]:
 
 
 _TABLE = (
-    Setting("host", parse_host, "host", "the host name, or a wildcard such as `*.example.com`"),
-    Setting("path", _path, "path", "a prefix of whole segments, such as `/api`", default="/"),
-    Setting("port", _port, "port", "the port in the containers; by default the only target of `ports`"),
-    Setting("tls", _tls, "tls", "`auto`, `internal`, `off`, or `secret:NAME` with a name from the section `secrets`",
-        default=AUTO),
-    Setting("protocol", _protocol, "protocol",
-        "`http` (also for WebSocket), `https`, or `h2c` or `grpc` for HTTP/2 without TLS", default=HTTP),
-    Setting("sticky", partial(boolean, what="sticky"), "", "with `true`, a cookie keeps each client on one task",
-        default="false"),
-    Setting("redirect", _redirects, "hosts", "other host names that redirect to `host`; `www` stands for `www.HOST`",
-        is_list=True),
-    Setting("allow", _networks, "networks", "the addresses and networks of the accepted clients; by default all",
-        is_list=True),
-    Setting("idempotent", partial(boolean, what="idempotent"), "",
-        "with `true`, clients may repeat any request after a failure, and all requests reuse connections",
-        default="false"),
-    Setting("password", _password, "secret",
-        "a name from the section `secrets`, with the htpasswd lines of the users who may open the route"),
-)  # fmt: skip
+    Setting("host", parse_host, "host"),
+    Setting("path", _path, "path", default="/"),
+    Setting("port", _port, "port"),
+    Setting("tls", _tls, "tls", default=AUTO),
+    Setting("protocol", _protocol, "protocol", default=HTTP),
+    Setting("sticky", partial(boolean, what="sticky"), "", default="false"),
+    Setting("redirect", _redirects, "hosts", is_list=True),
+    Setting("allow", _networks, "networks", is_list=True),
+    Setting("idempotent", partial(boolean, what="idempotent"), "", default="false"),
+    Setting("password", _password, "secret"),
+)
 SETTINGS = {row.label: row for row in _TABLE}
 """By their keys, which are the ends of their labels."""
 LIST_KEYS = tuple(row.label for row in _TABLE if row.is_list)

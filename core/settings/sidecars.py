@@ -38,10 +38,10 @@ class Sidecar:
 
     # fmt: off
     main: str = setting(SIDECAR_OF, _name, "service", "Run a task beside each task of this service.",
-        values="a service in the same stack, with or without the stack's prefix", key="service")
+        key="service")
     shares: tuple[str, ...] = setting(SHARES, _shares, "list",
         "What a sidecar shares with its main task: network, pid, ipc, volumes or volumes:ro.", default="",
-        values="a list with commas", is_list=True)
+        is_list=True)
     # fmt: on
 
 

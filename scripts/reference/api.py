@@ -5,9 +5,9 @@ from inspect import getdoc
 
 from pyswarm.daemon.access.app import OWN_ROUTES
 from pyswarm.daemon.access.roles import ROLES
-from pyswarm.daemon.api.endpoints import DISCOVERY_ROUTES, NOUNS, ROUTES
+from pyswarm.daemon.api.endpoints import NOUNS, ROUTES
 from pyswarm.daemon.api.start_endpoints import Route
-from scripts.reference.markdown import code, escaped, table
+from scripts.reference.markdown import code, escaped
 
 _INTRO = """# API
 
@@ -23,58 +23,63 @@ An error of the cluster or of the node has its kind in the header `Pyswarm-Error
 `invalid-argument`, `unavailable` or `out-of-sequence`. If a check of several services refuses one of them, its name may
 be in `Pyswarm-Error-Service`. If a registry refuses the lookup of an image, the code is `image-missing` or
 `image-denied`."""
-_NOTES = {"POST /pyswarm/backup-targets/create": "The spec has a `Name`, a `URL`, a `Secret` by name, and `Labels`."}
+_ROLES = """## Roles
+
+Through the [gateway](access.md), a route needs at least the role that follows it or its list. Routes without one
+are for admins."""
+_NOTES = {"POST /pyswarm/backup-targets/create": "A target has a `Name`, a `URL`, a `Secret` by name, and `Labels`."}
 """Additions to the docstrings of handlers that serve several kinds of objects."""
 
 
 def blocks() -> Iterator[str]:
-    own = [route for route in ROUTES if route[1].startswith("/pyswarm/")]
+    served = [f"{method} {path}" for method, path, _ in ROUTES]
     yield _INTRO
+    yield _ROLES
     yield "## Docker's routes"
     yield (
         "pyswarm serves these routes itself. Parameters and responses are those of the "
         "[Docker Engine API](https://docs.docker.com/reference/api/engine/), with a few "
         "[differences](docker-differences.md)."
     )
-    yield _by_noun(route for route in ROUTES if route not in own)
+    yield "\n".join(f"- {calls}" for calls in _by_role(sorted(call for call in served if " /pyswarm/" not in call)))
     yield (
         f"It proxies all other paths that begin with {code(*(f'/{noun}' for noun in NOUNS))} to the node's Docker "
         "Engine. On a manager, calls about the container of a task on another node, such as `exec`, go to that node's "
-        "engine. Any other path gets the status 404."
+        "engine. Any other path gets the status 404. For a team's tasks, the gateway allows "
+        f"{'; '.join(_by_role(sorted(ROLES.keys() - set(served))))}."
     )
     yield (
         "`Swarm` in `/info` also has `JoinProgress` while a manager receives the cluster's state, and "
         "`HasSeveralAddresses` outside a cluster, if `init` needs `--advertise-addr`. During `pyswarm migrate move`, "
         "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports."
     )
-    yield "## Roles"
-    yield "Through the [gateway](access.md), each route needs at least this role. All other routes are for admins."
-    roles = sorted(set(ROLES.values()))
-    yield table(
-        ("role", "routes"), [(str(role), code(*sorted(key for key in ROLES if ROLES[key] is role))) for role in roles]
-    )
-    yield "Each user of the gateway also has these:"
-    yield table(("route", "meaning"), [(code(f"{m} {path}"), getdoc(handler) or "") for m, path, handler in OWN_ROUTES])
-    yield "## The discovery socket"
-    yield "`/run/pyswarm/discovery.sock` serves only these routes, and omits confidential fields."
-    yield _by_noun(DISCOVERY_ROUTES)
     yield "## pyswarm's own routes"
-    described: dict[str, list[str]] = {}
-    for method, path, handler in own:
+    resources: dict[str, list[str]] = {}
+    for calls, text in _described(route for route in ROUTES if route[1].startswith("/pyswarm/")):
+        names = sorted({call.split("/")[2] for call in calls})
+        resources.setdefault(", ".join(names), []).append(text)
+    for resource, texts in sorted(resources.items()):
+        yield f"### {resource}"
+        yield from texts
+    yield "## For every user of the gateway"
+    yield from (text for _, text in _described(OWN_ROUTES))
+
+
+def _described(routes: Iterable[Route]) -> Iterator[tuple[list[str], str]]:
+    """Yield the routes that share a docstring, and their description."""
+    found: dict[str, list[str]] = {}
+    for method, path, handler in routes:
         text = getdoc(handler)
         assert text, f"the handler of {method} {path} needs a docstring"
-        described.setdefault(text, []).append(f"{method} {path}")
-    for text, (first, *others) in described.items():
-        yield f"### {code(first)}"
-        if others:
-            yield f"Also {code(*others)}."
-        yield from (part if part.startswith("- ") else escaped(part) for part in text.split("\n\n"))
-        if first in _NOTES:
-            yield _NOTES[first]
+        found.setdefault(text, []).append(f"{method} {path}")
+    for text, calls in found.items():
+        parts = [*text.split("\n\n"), *(_NOTES[call] for call in calls if call in _NOTES)]
+        body = "".join(f"\n\n{part}" if part.startswith("- ") else f" {escaped(part)}" for part in parts)
+        yield calls, f"**{'; '.join(_by_role(calls))}**:{body}"
 
 
-def _by_noun(routes: Iterable[Route]) -> str:
+def _by_role(calls: Iterable[str]) -> list[str]:
     found: dict[str, list[str]] = {}
-    for method, path, _ in routes:
-        found.setdefault(path.split("/")[1], []).append(f"{method} {path}")
-    return table(("resource", "routes"), [(noun.lstrip("_"), code(*calls)) for noun, calls in sorted(found.items())])
+    for call in calls:
+        found.setdefault(f" ({ROLES[call]})" if call in ROLES else "", []).append(call)
+    return [code(*found[role]) + role for role in sorted(found, reverse=True)]

@@ -1,11 +1,11 @@
 """The page of compose keys, from the client's table of keys and its tables of unsupported keys."""
 
+import re
 from collections.abc import Iterator
+from itertools import groupby
 
-from core.settings import routes
 from pyswarm.client.compose import keys
 from pyswarm.client.compose.unsupported import IGNORED_PATHS, REFUSED
-from pyswarm.client.inputs.families import FAMILIES
 from scripts.reference.markdown import code, table
 
 _INTRO = """# Compose file reference
@@ -13,8 +13,8 @@ _INTRO = """# Compose file reference
 What `pyswarm stack deploy` does with each key of the [Compose
 Specification](https://github.com/compose-spec/compose-spec). [Stacks](stacks.md) describes the commands.
 
-A flag in a description is the equivalent of [`service create`](commands.md#pyswarm-service-create), or of the `create`
-command of the network, secret or config. A key takes effect unless it has one of these marks:
+A flag in a description is the equivalent of [`service create`](commands.md#service), or of the `create`
+command of the network, secret or config. A key takes effect unless it, or a key above it, has one of these marks:
 
 - **ignored**: the command prints a warning, and deploys the stack without the key.
 - **refused**: the command prints an error with the key's file and line, and changes nothing. So does a key that is not
@@ -23,8 +23,8 @@ command of the network, secret or config. A key takes effect unless it has one o
 
 `*` stands for a name that you choose. In a list such as `ports`, the keys are those of each item's long form.
 
-The `x-` keys on this page are pyswarm's own. It accepts any other key that begins with `x-` wherever the specification
-does, for example to hold YAML anchors. Its further settings are [labels](labels.md)."""
+The `x-` keys on this page are pyswarm's own; the linked pages have their nested keys. It accepts any other `x-` key
+wherever the specification does, for example to hold YAML anchors. Its further settings are [labels](labels.md)."""
 _REFUSED_VALUES = (
     ("what the Docker Engine refuses", "no container would start: for example with a relative mount target, less than "
      "6 MB of memory, a name in `dns`, an unknown ulimit, an empty image tag, or a port that is published twice"),
@@ -51,15 +51,6 @@ def treatments() -> dict[str, tuple[str, str]]:
     """Return the treatment and its description for each path. What is ignored or refused includes its nested keys."""
     found = {path: ("ignored", reason) for path, reason in IGNORED_PATHS.items()}
     found |= {f"services.*.{key}": ("refused", reason) for key, reason in REFUSED.items()}
-    for key, row in routes.SETTINGS.items():
-        found[f"services.*.x-routes.{key}"] = (
-            "used",
-            row.help + (f"; by default `{row.default}`" if row.default else ""),
-        )
-    for family in FAMILIES:
-        for key, row in family.settings.items():
-            as_list = ", as a list. A later file replaces the whole list" if row.is_list else ""
-            found[f"services.*.{family.key}.{key}"] = ("used", f"`--{row.flag}`{as_list}")
     for path, (_, text) in keys.rows().items():
         if text:
             assert path not in found, f"{path} is described twice"
@@ -68,25 +59,49 @@ def treatments() -> dict[str, tuple[str, str]]:
     return found
 
 
+def _effects() -> Iterator[tuple[str, str]]:
+    """Yield the paths with their descriptions. A key whose nested keys equal those of an earlier one refers to it."""
+    texts = {
+        path: text if treatment == "used" else f"**{treatment}**: {text}"
+        for path, (treatment, text) in sorted(treatments().items())
+        if text != "the keys below"
+    }
+    firsts: dict[tuple[tuple[str, str], ...], str] = {}
+    repeated: tuple[str, ...] = ()
+    for path, text in texts.items():
+        if path.startswith(repeated):
+            continue
+        nested = tuple((key.removeprefix(path), texts[key]) for key in texts if key.startswith(f"{path}."))
+        if len(nested) > 1 and (first := firsts.setdefault(nested, path)) != path:
+            repeated += (f"{path}.",)
+            yield path, f"{text.rstrip('.')}; nested keys as in {code(first.partition('.*.')[2])}"
+        else:
+            yield path, text
+
+
+def _flag_list(flags: dict[str, str]) -> str:
+    """Return the keys, with a line for each parent. A key's flag follows it, unless both have the same name."""
+    lines: dict[str, list[str]] = {}
+    for key, flag in flags.items():
+        is_alike = flag == code(f"--{key.replace('_', '-')}")
+        lines.setdefault(key.rpartition(".")[0], []).append(code(key) if is_alike else f"{code(key)} ({flag})")
+    return "\n".join(f"- {', '.join(lines[parent])}" for parent in sorted(lines))
+
+
 def blocks() -> Iterator[str]:
-    found = treatments()
-    nested: dict[str, list[str]] = {path: [] for path in sorted(found)}
-    for path in sorted(keys.rows().keys() - found.keys()):
-        parents = [item for item in found if path.startswith(f"{item}.") and found[item][0] != "used"]
-        assert parents, f"describe {path} in pyswarm/client/compose/keys.toml"
-        nested[parents[0]].append(path.removeprefix(f"{parents[0]}."))
-    rows: dict[str, list[tuple[str, str]]] = {section: [] for section in ("", *_SECTIONS)}
-    for path, children in nested.items():
+    sections: dict[str, dict[str, str]] = {section: {} for section in ("", *_SECTIONS)}
+    for path, text in _effects():
         section, _, key = path.partition(".*.")
-        section, key = (section, key) if key else ("", path)
-        treatment, text = found[path]
-        more = f"{text.rstrip('.')}. Nested keys: {code(*children)}" if children else text
-        if text != "the keys below":
-            rows[section].append((code(key), more if treatment == "used" else f"**{treatment}**: {more}"))
+        sections[section if key else ""][key or path] = text
     yield _INTRO
-    for section, of_section in rows.items():
+    for section, effects in sections.items():
         yield f"## {section.capitalize() or 'Top level'}"
-        yield table(("key", "effect"), of_section)
+        flags = {key: text for key, text in effects.items() if re.fullmatch("`--[a-z0-9-]+`", text)}
+        alike = groupby((key for key in effects if key not in flags), effects.__getitem__)
+        yield table(("key", "effect"), ((code(*same), text) for text, same in alike))
+        if flags:
+            yield "Keys that equal a flag:"
+            yield _flag_list(flags)
     yield "## Refused values"
     yield "`docker compose config` accepts these values. pyswarm refuses them, with their file and line."
     yield table(("value", "reason"), _REFUSED_VALUES)

@@ -12,10 +12,8 @@ from scripts.reference.markdown import code, escaped, table
 
 _INTRO = """# Findings
 
-The managers judge the cluster's state. `pyswarm explain`, the commands that wait and the dashboard show the results:
+`pyswarm explain`, the commands that wait and the dashboard show the same [findings](monitoring.md#findings):
 
-    pyswarm explain                                # errors and warnings of the whole cluster
-    pyswarm explain --filter stack=shop --all      # also progress and notes
     pyswarm explain --filter code=certificate --format json
 
 The JSON is that of [`GET /pyswarm/findings`](api.md). Scripts should use `Code`, `Severity` and `Subject`, whose values
@@ -24,7 +22,7 @@ never change. A later version may add codes, and reword any `Message` or `Remedy
 
 def blocks() -> Iterator[str]:
     yield _INTRO
-    yield f"The `Type` of a subject is one of {code(*SubjectKind)}. Only the explanation of a task has the type `task`."
+    yield f"A subject's `Type` is one of {code(*SubjectKind)}. Only the explanation of a task has the type `task`."
     yield "## Severities"
     yield table(("severity", "meaning"), ((code(item.name.lower()), text) for item, text in _members(Severity)))
     yield "## Codes"

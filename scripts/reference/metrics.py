@@ -12,12 +12,8 @@ from manager.state.store import Store
 from pyswarm.daemon.metrics import volumes
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.containers import SampleCollector
-from pyswarm.daemon.metrics.images import image_metrics
-from pyswarm.daemon.metrics.precautions import precaution_metrics
-from pyswarm.daemon.metrics.releases import release_metric
-from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector, certificate_metrics
+from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector
 from pyswarm.daemon.metrics.server import NodeCollector
-from pyswarm.daemon.metrics.teams import team_metrics
 from pyswarm.daemon.metrics.workloads import WorkloadCollector
 from scripts.reference.markdown import code, escaped, table
 from worker.usage.sample import Machine, Sample
@@ -26,7 +22,7 @@ _INTRO = """# Metrics
 
 Each daemon serves `/metrics` in Prometheus's text format, on the address in `pyswarm daemon --metrics-addr`.
 [A guide](../guides/monitoring.md#prometheus) sets up the alerts. Besides the metrics below, each daemon has
-the standard `process_` metrics of its own process."""
+the standard `process_` metrics of its own process. A metric is a gauge, unless its row says otherwise."""
 
 
 def blocks() -> Iterator[str]:
@@ -52,22 +48,7 @@ def blocks() -> Iterator[str]:
     yield _table(TrafficCollector(Store(), ()).collect())
     yield "## Volumes"
     yield "Every manager serves these metrics. Those of backups and standby copies need a schedule."
-    yield _table([*map(volumes.family, volumes.HELP), volumes.path_metric(Store())])
-    yield "## Releases"
-    yield "Every manager serves this metric."
-    yield _table([release_metric(Store())])
-    yield "## Teams"
-    yield "Every manager serves these metrics."
-    yield _table(team_metrics(Store()))
-    yield "## Backups of the cluster, checks and messages"
-    yield "Every manager serves these metrics."
-    yield _table(precaution_metrics(Store()))
-    yield "## Images"
-    yield "Every manager serves these metrics of the images that the cluster stores."
-    yield _table(image_metrics(Store()))
-    yield "## Certificates"
-    yield "Every manager serves these metrics of the certificates that routes use."
-    yield _table(certificate_metrics(Store(), 0))
+    yield _table(map(volumes.family, volumes.HELP))
     yield "## Containers"
     of_containers = list(SampleCollector(Sample(0, Machine(0, 0, 0, 0), (), 0, Resources()), 0).collect())
     shared = _labels(of_containers[-1])
@@ -75,7 +56,7 @@ def blocks() -> Iterator[str]:
         "Every node serves these metrics for the containers of its tasks, with cAdvisor's names. The series with "
         '`id="/"` are those of the whole node. All `container_` metrics have these labels:'
     )
-    yield "\n".join(f"- {code(label)}" for label in shared)
+    yield code(*shared)
     yield _table(of_containers, without=shared)
 
 
@@ -89,13 +70,13 @@ def _labels(metric: Any) -> tuple[str, ...]:
 
 
 def _table(metrics: Iterable[Metric], without: tuple[str, ...] = ()) -> str:
-    rows = [
-        (
-            code(metric.name + "_total" * (metric.type == "counter")),
-            metric.type,
-            code(*(label for label in _labels(metric) if label not in without)),
-            escaped(metric.documentation),
-        )
-        for metric in metrics
-    ]
-    return table(("metric", "type", "further labels" if without else "labels", "value"), rows)
+    """Return the metrics as a table. Labels that all of them have stand above it."""
+    labelled = [(metric, _labels(metric)) for metric in metrics]
+    shared = [label for label in labelled[0][1] if all(label in labels for _, labels in labelled)]
+    rows = []
+    for metric, labels in labelled:
+        name = metric.name + "_total" * (metric.type == "counter")
+        own = ", ".join(label for label in labels if label not in (*shared, *without))
+        kind = "" if metric.type == "gauge" else f" ({metric.type})"
+        rows.append((code(f"{name}{{{own}}}" if own else name), escaped(metric.documentation) + kind))
+    return (f"All have the labels {code(*shared)}.\n\n" if shared else "") + table(("metric", "value"), rows)

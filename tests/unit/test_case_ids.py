@@ -49,9 +49,9 @@ def ids_in(names: set[str]) -> set[str]:
     return {case for name in names for case in re.findall(r"(?<=_)[A-Z]{2,3}_\d\d(?=_)", name)}
 
 
-def ids_in_table(text: str) -> set[str]:
-    """Return the ids of the rows whose second column is not empty."""
-    return {case.replace("-", "_") for case in re.findall(r"^\| ([A-Z]{2,3}-\d\d) \| [^|\s]", text, re.MULTILINE)}
+def listed_ids(text: str) -> set[str]:
+    """Return the ids of the list's items that have a text."""
+    return {case.replace("-", "_") for case in re.findall(r"^- \*\*([A-Z]{2,3}-\d\d)\*\* \S", text, re.MULTILINE)}
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +61,7 @@ def tested() -> set[str]:
 
 @pytest.fixture(scope="module")
 def untested() -> set[str]:
-    return ids_in_table(PAGE.read_text().partition("## Without a test")[2])
+    return listed_ids(PAGE.read_text().partition("## Without a test")[2])
 
 
 def test_each_statement_has_either_a_test_or_a_reason(tested: set[str], untested: set[str]) -> None:
@@ -70,7 +70,7 @@ def test_each_statement_has_either_a_test_or_a_reason(tested: set[str], untested
 
 
 def test_page_has_the_text_of_each_statement() -> None:
-    assert ids_in_table(PAGE.read_text().partition("## Without a test")[0]) == set(IDS)
+    assert listed_ids(PAGE.read_text().partition("## Without a test")[0]) == set(IDS)
 
 
 def test_each_id_in_a_test_name_belongs_to_a_statement(tested: set[str]) -> None:
@@ -84,6 +84,6 @@ def test_ids_are_found_only_in_names_of_tests() -> None:
     assert ids_in(names_in(source)) == {"SCH_04", "CA_01", "CA_02"}
 
 
-def test_table_rows_without_a_text_are_ignored() -> None:
-    page = "CA-06\n| CA-07 | not offered |\n| CA-08 | |\n| statement | reason |\n| JOB-01 | `--flag` |"
-    assert ids_in_table(page) == {"CA_07", "JOB_01"}
+def test_items_without_a_text_are_ignored() -> None:
+    page = "CA-06\n- **CA-07** not offered\n- **CA-08** \n- **JOB-01** `--flag`"
+    assert listed_ids(page) == {"CA_07", "JOB_01"}

@@ -2,12 +2,15 @@
 
 import re
 
+import click
 import pytest
 
 from core.settings import proxy_protocol, ready, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
+from pyswarm.cli.main import cli
 from pyswarm.client.compose.keys import rows
 from pyswarm.client.inputs.families import FAMILIES
+from scripts.debian.man_pages import contexts
 from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
 
@@ -27,11 +30,29 @@ def test_every_key_of_the_schema_has_a_treatment() -> None:
     assert {"services.*.volumes.bind.selinux", "networks.*.ipam.options", "services.*.ulimits.*.hard"} <= keys
     whole = tuple(f"{path}." for path, (treatment, _) in found.items() if treatment != "used")
     assert [key for key in keys if key not in found and not key.startswith(whole)] == []
-    own = {key for key in found if key.startswith("services.*.x-")}
     assert {"services.*.x-routes", *(f"services.*.{family.key}" for family in FAMILIES)} <= keys, "add it to keys.toml"
-    assert {f"services.*.x-routes.{key}" for key in routes.SETTINGS} <= own
-    assert {f"services.*.{family.key}.{key}" for family in FAMILIES for key in family.settings} <= own
-    assert found.keys() - keys - own == set()
+    assert found.keys() - keys == set()
+
+
+def test_each_nested_key_of_pyswarm_is_described() -> None:
+    assert [key for key in routes.SETTINGS if f"\n| `{key}` |" not in (FOLDER / "routes.md").read_text()] == []
+    labels = (FOLDER / "labels.md").read_text()
+    assert [key for family in FAMILIES for key in family.settings if f"`{family.key}.{key}`" not in labels] == []
+
+
+def test_each_command_has_a_section_with_all_its_flags() -> None:
+    sections = re.split(r"\n###? `", (FOLDER / "commands.md").read_text())[1:]
+    commands = dict.fromkeys(ctx.command for ctx in contexts(cli, "pyswarm"))
+    for command, section in zip(commands, sections, strict=True):
+        shown = set(re.findall(r"--[\w-]+", section))
+        flags = (param.opts for param in command.params if isinstance(param, click.Option) and not param.hidden)
+        assert [names for names in flags if not shown.intersection(names)] == [], section
+
+
+def test_each_metric_is_listed_once() -> None:
+    names = re.findall(r"^\| `(\w+)", (FOLDER / "metrics.md").read_text(), re.MULTILINE)
+    assert "swarm_team_quota" in names
+    assert [name for name in names if names.count(name) > 1] == []
 
 
 def test_flags_on_the_compose_page_exist() -> None:

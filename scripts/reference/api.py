@@ -25,8 +25,8 @@ be in `Pyswarm-Error-Service`. If a registry refuses the lookup of an image, the
 `image-denied`."""
 _ROLES = """## Roles
 
-Through the [gateway](access.md), a route needs at least the role that follows it or its list. Routes without one
-are for admins."""
+Through the [gateway](access.md), a route needs at least the role in parentheses. Routes without one are
+for admins."""
 _NOTES = {"POST /pyswarm/backup-targets/create": "A target has a `Name`, a `URL`, a `Secret` by name, and `Labels`."}
 """Additions to the docstrings of handlers that serve several kinds of objects."""
 

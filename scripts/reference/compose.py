@@ -23,8 +23,8 @@ command of the network, secret or config. A key takes effect unless it, or a key
 
 `*` stands for a name that you choose. In a list such as `ports`, the keys are those of each item's long form.
 
-The `x-` keys on this page are pyswarm's own; the linked pages have their nested keys. It accepts any other `x-` key
-wherever the specification does, for example to hold YAML anchors. Its further settings are [labels](labels.md)."""
+The `x-` keys on this page are pyswarm's own; the linked pages have their nested keys. pyswarm accepts any other `x-`
+key wherever the specification does, for example to hold YAML anchors. Its further settings are [labels](labels.md)."""
 _REFUSED_VALUES = (
     ("what the Docker Engine refuses", "no container would start: for example with a relative mount target, less than "
      "6 MB of memory, a name in `dns`, an unknown ulimit, an empty image tag, or a port that is published twice"),

@@ -97,7 +97,16 @@ def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:
 def container_of(client: Client, target: str) -> str:
     """Return the id of the first running task if `target` is a service, else `target`. Raises ApiError."""
     if service := unless_not_found(lambda: client.get(path_to("/services", target))):
-        return str(client.get(running_tasks_path(service["Spec"]["Name"]))[0]["ID"])
-    if unless_not_found(lambda: client.get(f"{path_to('/containers', target)}/json")) is None:
-        client.get(running_tasks_path(target))  # this fails too, and suggests a similar name
+        name = target if _only_begins_id(client, target, service["ID"]) else service["Spec"]["Name"]
+        return str(client.get(running_tasks_path(name))[0]["ID"])
+    container = unless_not_found(lambda: client.get(ApiPath[api.Identified](f"{path_to('/containers', target)}/json")))
+    if container is None or _only_begins_id(client, target, container["Id"]):
+        client.get(running_tasks_path(target))  # this fails, and suggests a similar name
     return target
+
+
+def _only_begins_id(client: Client, target: str, found_id: str) -> bool:
+    """Return whether a name such as `db` matches an id by chance, while the user means a service such as shop_db."""
+    return found_id.startswith(target) and any(
+        service["Spec"]["Name"].endswith(f"_{target}") for service in client.get("/services")
+    )

@@ -103,6 +103,13 @@ async def test_key_without_its_stack_suggests_the_name_of_its_service(world, lin
     assert "did you mean bookshop_db?" in (await world.pyswarm.run(*line.split())).stderr
 
 
+async def test_exec_does_not_take_a_key_without_its_stack_for_the_start_of_an_id(world, session):
+    await world.create()
+    key = (await get(session, f"/services/{NAME}"))["ID"][:6]
+    await world.create(name=f"bookshop_{key}")
+    assert f"did you mean bookshop_{key}?" in (await world.pyswarm.run("exec", key, "ls")).stderr
+
+
 async def test_errors_have_a_code_beside_dockers_message(world, session):
     await world.create()
     spec = (await get(session, f"/services/{NAME}"))["Spec"]

@@ -26,10 +26,10 @@ def test_problem_is_reported_and_a_lost_cluster_comes_back(tmp_path: Path) -> No
         cluster.pyswarm("m1", "notify", "add", "--heartbeat", "watch", hook.heartbeat_url)
         create(cluster, "loop", CRASHES, "--mount", "src=seen,dst=/seen,volume-label=pyswarm.volume.placement=any")
         check_logs(cluster)
-        credentials = back_up(cluster, tmp_path / "offsite")
-
         (message,) = wait_for("the crash loop is reported", lambda: hook.messages, 120)
         assert (message.title, "pyswarm service logs loop" in message.body) == ("Problem: service loop", True)
+        # This comes after the message, because a backup that no other node can read is reported too.
+        credentials = back_up(cluster, tmp_path / "offsite")
         wait_for("more tasks fail than are kept", lambda: failures(cluster) >= 7, 120)
         assert "the cause" in cluster.pyswarm("m1", "service", "logs", "loop")
         code, shown = status(cluster)

@@ -269,7 +269,7 @@ class LeaderTerm(Generic[Feeds]):
             await asyncio.sleep(self._cluster.heartbeat_period / SECOND)
 
     def _refresh_cluster(self) -> None:
-        self.liveness.timing = cluster_timing(self._store, self._timeout_factor)
+        self.liveness.change_timing(cluster_timing(self._store, self._timeout_factor), self._clock.now())
         cluster = cluster_info(self._store, self._members(), self.liveness.timing)
         if cluster == self._cluster:
             return

@@ -35,6 +35,14 @@ class Liveness:
         self._extension = 0
         """The common deadline is at least this many ns after the newest connection."""
         self._few = 0
+        self._longer_period_until = 0
+        """Until this time (ns), the next heartbeat of a node may still follow an earlier, longer period."""
+
+    def change_timing(self, timing: ClusterTiming, now: int) -> None:
+        """Use new times. A node applies a shorter period only after the heartbeat that it has already scheduled."""
+        if timing.heartbeat_period < self.timing.heartbeat_period:
+            self._longer_period_until = max(self._longer_period_until, now + self.timing.heartbeat_period)
+        self.timing = timing
 
     def expect(self, node_ids: Iterable[str], now: int, has_standbys: bool = False) -> None:
         """Set a deadline for the nodes that have not connected to this new leader yet.
@@ -54,7 +62,7 @@ class Liveness:
 
     def heartbeat(self, node_id: str, now: int) -> None:
         self._connected(node_id, now)
-        self._deadlines[node_id] = now + self.timing.heartbeat_limit
+        self._deadlines[node_id] = max(now, self._longer_period_until) + self.timing.heartbeat_limit
 
     def registering(self, node_id: str, now: int) -> None:
         """Count the node as alive while its registration is stored. Then call `registered` or `not_registered`."""

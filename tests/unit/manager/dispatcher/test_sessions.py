@@ -167,6 +167,24 @@ async def test_DSP_03_heartbeats_keep_a_node_ready_and_write_no_log_entries() ->
         assert leader.store.index == index + 1
 
 
+async def test_report_after_a_shorter_period_leaves_time_for_the_scheduled_heartbeat() -> None:
+    clock = ManualClock()
+    async with leading(clock) as leader, leader.agent("n1") as agent, leader.agent("n2") as silent:
+        await agent.welcomed()
+        await silent.welcomed()
+        for seconds in (4, 1):
+            spec = replace(leader.cluster.spec, heartbeat_period=seconds * SECOND)
+            await leader.change(lambda tx, spec=spec: tx.update(replace(tx.cluster, spec=spec)))
+            await agent.next("info")
+        await agent.report(1, unknown=TaskState.RUNNING)
+        await agent.next("status_ack")
+        clock.advance(4 * SECOND)
+        await becomes(leader, "n2", NodeState.DOWN)
+        assert state_of(leader, "n1") is NodeState.READY
+        clock.advance(3 * SECOND)
+        await becomes(leader, "n1", NodeState.DOWN)
+
+
 async def ready(leader: Leader) -> None:
     def write(tx: Transaction) -> None:
         for node in list(tx.nodes()):

@@ -2,6 +2,8 @@
 
 import asyncio
 import select
+import socket
+from contextlib import suppress
 from typing import Any
 
 _CHECK_SECONDS = 1.0
@@ -11,15 +13,37 @@ Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class _Protocol(asyncio.StreamReaderProtocol):
-    """Tells `former`, the HTTP library's protocol object, when the connection is lost."""
+    """Tells `former`, the HTTP library's protocol object, when the connection is lost.
+
+    After a failed write, the event loop closes the socket with its unread data. So for a Unix socket, such as an
+    engine's, this keeps a duplicate, from which it reads the rest.
+    """
 
     def __init__(self, reader: asyncio.StreamReader, former: Any) -> None:
         super().__init__(reader)
         self._former = former
+        self._duplicate: socket.socket | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        if not transport.is_closing() and (own := transport.get_extra_info("socket")).family == socket.AF_UNIX:
+            self._duplicate = own.dup()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if self._duplicate is not None:
+            with self._duplicate:
+                if exc is not None:
+                    self._read_rest(self._duplicate)
         super().connection_lost(None)  # with an error, the reader would drop the data that it has received
         self._former.connection_lost(exc)
+
+    def _read_rest(self, duplicate: socket.socket) -> None:
+        parts = []
+        with suppress(OSError):
+            while data := duplicate.recv(_READ_LIMIT, socket.MSG_DONTWAIT):
+                parts.append(data)
+        if parts:
+            self.data_received(b"".join(parts))
 
 
 class _Parser:

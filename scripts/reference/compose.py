@@ -14,7 +14,7 @@ What `pyswarm stack deploy` does with each key of the [Compose
 Specification](https://github.com/compose-spec/compose-spec). [Stacks](stacks.md) describes the commands.
 
 A flag in a description is the equivalent of [`service create`](commands.md#service), or of the `create`
-command of the network, secret or config. A key takes effect unless it, or a key above it, has one of these marks:
+command of the network, secret or config. A key takes effect unless it or its parent key has one of these marks:
 
 - **ignored**: the command prints a warning, and deploys the stack without the key.
 - **refused**: the command prints an error with the key's file and line, and changes nothing. So does a key that is not

@@ -27,9 +27,9 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 
 @command(
     "update",
-    "Update a service.\n\nA list of `service create`, such as --env, has two flags here: --env-add adds or updates an "
-    "item, and --env-rm removes it. Remove a port or a mount by its target, a route by HOST[/PATH], and a KEY=VALUE by "
-    "its key.",
+    "Update a service.\n\nA repeatable flag of `service create`, such as --env, usually has two forms here: --env-add "
+    "adds or updates an item, and --env-rm removes it. Remove a port or a mount by its target, a route by "
+    "HOST[/PATH], and a KEY=VALUE by its key.",
 )
 @service_argument
 @click.option("--image", help="New image, like nginx:1.29.")

@@ -101,7 +101,7 @@ def container_of(client: Client, target: str) -> str:
         return str(client.get(running_tasks_path(name))[0]["ID"])
     container = unless_not_found(lambda: client.get(ApiPath[api.Identified](f"{path_to('/containers', target)}/json")))
     if container is None or _only_begins_id(client, target, container["Id"]):
-        client.get(running_tasks_path(target))  # this fails, and suggests a similar name
+        client.get(running_tasks_path(target))  # unless it names a task, this fails and suggests a similar name
     return target
 
 

@@ -15,7 +15,7 @@ MAX_LINES = 5
 """The number of lines of output that a finding shows."""
 _MAX_LINE = 300
 """In bytes."""
-_CHECK_THE_CHECK = "correct the check or the program; for a slow start, set start_period or --health-start-period"
+_CHECK_THE_CHECK = "correct the check or the program; a slow start must fit into start_period (--health-start-period)"
 
 
 def quoted(title: str, text: str) -> tuple[str, ...]:
@@ -48,7 +48,9 @@ def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Findin
         return replace(finding, message=f"{finding.message}: the node has not pulled its image yet", remedy=advice)
     if not (task.status.state is TaskState.STARTING and facts.is_running and facts.health_test):
         return finding
-    has_failed = facts.HasField("last_check") and facts.last_check.exit_code != 0
+    has_failed = facts.last_check.exit_code != 0
+    if facts.HasField("last_check") and not has_failed:
+        return replace(finding, message=f"{finding.message}: its health check has passed")
     reason = "its health check fails" if has_failed else "it waits for its first health check"
     remedy = f"this is normal while the program starts. If it lasts, {_CHECK_THE_CHECK}" if has_failed else ""
     return replace(finding, message=f"{finding.message}: {reason}", remedy=remedy, details=_last_check(facts))

@@ -157,6 +157,9 @@ BROKEN = {
         "exit code 7",
         "| connection refused",
     ),
+    "health check has just passed": case(
+        created(limit=TaskState.STARTING, health_test=CHECK, last_check=HealthResult()), "its health check has passed"
+    ),
     "health check has begun to fail": case(
         created(health_test=CHECK, failed_checks=2, last_check=REFUSED), "last 2 health checks", "| connection refused"
     ),

@@ -38,6 +38,16 @@ def test_wait_fails_if_tasks_keep_failing():
     assert errors == ["", "", "the service does not run as specified"]
 
 
+def test_display_omits_the_warnings_of_a_usual_start_but_a_failure_names_them():
+    slow = {"Kind": "starting", "Severity": "warning", "Message": "slow"}
+    blocked = {"Kind": "dependency", "Severity": "error", "Message": "blocked"}
+    verification = Verification(lambda: [blocked, slow])
+    for now, texts in [(100, ["blocked"]), (140, ["blocked"]), (150, ["blocked", "slow"])]:
+        verification.checked(Report(), now)
+        assert [line.text for line in verification.shown(is_up=False)] == texts
+        assert verification.causes == [blocked, slow]
+
+
 def test_log_gets_a_crash_loop_only_once():
     verification, display, written = Verification(lambda: [failures(number)]), PlainLines(), ""
     for number in range(1, 20):
@@ -61,7 +71,7 @@ def test_log_gets_the_current_count_when_a_failure_is_shown_again():
 def test_changed_detail_names_its_service_in_a_log():
     verification, display = Verification(list), PlainLines()
     for detail in ("no result", "the last check ended"):
-        verification.findings = [{"Kind": "starting", "Severity": "warning", "Message": "slow", "Details": [detail]}]
+        verification.findings = [{"Kind": "health", "Severity": "warning", "Message": "slow", "Details": [detail]}]
         written = display.text_of(verification.shown(is_up=False, prefix="shop_web: "))
     assert written == "warning: shop_web:     the last check ended\n"
 

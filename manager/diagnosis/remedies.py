@@ -67,8 +67,9 @@ _CORRECT_THE_FILE = (
     "if its registry needs a login, or the stored one has expired, deploy with --with-registry-auth"
 )
 _SOLVE = Remedy("solve this problem", _KEEP_AWAY)
-_RAISE_THE_LIMIT = Remedy(
-    "raise the service's memory limit, if it has one", "pyswarm service update --limit-memory SIZE {service}"
+_OUT_OF_MEMORY = Remedy(
+    "the service has no memory limit, so {host} probably lacks memory; to set one",
+    "pyswarm service update --limit-memory SIZE {service}",
 )
 _POWER_LOSS = "its host lost power or was restarted"
 _REMOVED = "was removed, but not by pyswarm"
@@ -105,7 +106,7 @@ _REMEDIES: dict[str, str | Remedy] = {
     "that have it, or publish the port without mode=host",
     "protocol not supported": "run `modprobe sctp` on {host}, or publish the port without mode=host: the engine can "
     "publish SCTP ports only if the kernel has SCTP sockets",
-    "(OOM)": _RAISE_THE_LIMIT,
+    "(OOM)": _OUT_OF_MEMORY,
     "unhealthy container": Remedy(
         "correct the health check or the program; if the program starts slowly",
         "pyswarm service update --health-start-period DURATION {service}",
@@ -224,6 +225,8 @@ def remedy(view: View, task: Task) -> Remedy:
     words, command = found if isinstance(found, Remedy) else Remedy(found)
     if default := exceeded_default(view, task):
         words = f"{default}; to set one"
+    elif found is _OUT_OF_MEMORY and (limit := limits_of(TeamSpec(), task.spec).memory_bytes):
+        words = f"raise the service's memory limit of {format_size(limit)}"
     if command == _KEEP_AWAY and _is_bound_to_a_host(task):
         command = ""
     elif command == _KEEP_AWAY:
@@ -233,7 +236,7 @@ def remedy(view: View, task: Task) -> Remedy:
 
 def exceeded_default(view: View, task: Task) -> str:
     """Return a text about its team's default memory limit if the task was killed for exceeding it."""
-    if _template(task) is not _RAISE_THE_LIMIT or (team := team_of(view, task.service_name)) is None:
+    if _template(task) is not _OUT_OF_MEMORY or (team := team_of(view, task.service_name)) is None:
         return ""
     own, limit = (limits_of(spec, task.spec).memory_bytes for spec in (TeamSpec(), team.spec))
     return f"the service has no memory limit, so it gets its team's default, {format_size(limit)}" * (own != limit)

@@ -148,4 +148,4 @@ async def test_oom_kill_names_the_default_limit_of_the_team() -> None:
     task = Task("task", spec=web().task, service_name="shop_web", status=killed)
     assert "its team's default, 64MiB" in remedy(world.store, task)[0]
     limited = replace(task.spec, resources=ResourceRequirements(Resources(memory_bytes=10 << 20)))
-    assert "team" not in remedy(world.store, replace(task, spec=limited))[0]
+    assert remedy(world.store, replace(task, spec=limited))[0] == "raise the service's memory limit of 10MiB"

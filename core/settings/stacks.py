@@ -1,6 +1,6 @@
 """Decides which objects belong to a stack. Anyone can set a label, so the name must agree with it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from core.limits import MAX_SERVICE_NAME
 from core.settings.labels import STACK
@@ -17,3 +17,9 @@ def has_prefix(stack: str, name: str) -> bool:
 def is_in_stack(stack: str, name: str, labels: Mapping[str, str]) -> bool:
     """Return whether an object has both the stack's prefix and its label."""
     return has_prefix(stack, name) and labels.get(STACK) == stack
+
+
+def full_name(key: str, names: Iterable[str]) -> str:
+    """Return the first of the services' `names` that a stack would make of `key`, such as shop_db for db, or ""."""
+    key = key.replace(".", "-")
+    return min((name for name in names if name == key or name.endswith(f"_{key}")), default="")

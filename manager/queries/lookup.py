@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from core.errors import NotFound
 from core.model import Network, Node, Service, Task
+from core.settings.stacks import full_name
 from manager.state.store import View, lookup
 from manager.state.store.search import by_prefix
 
@@ -13,12 +14,14 @@ def find_node(view: View, ref: str) -> Node:
 
 
 def find_service(view: View, ref: str) -> Service:
-    try:
-        return lookup(view, Service, ref)
-    except NotFound as error:
-        if similar := view.service_by_name(ref.replace(".", "-")):  # stacks replace the dots in a service's key
-            raise NotFound(f"{error.message}; did you mean {similar.spec.name}?") from None
-        raise
+    """Return the service. A key such as `db` of shop_db is never taken for the start of another service's id."""
+    if view.service(ref) is None and view.service_by_name(ref) is None and (meant := full_name_of(view, ref)):
+        raise NotFound(f"service {ref} not found; did you mean {meant}?")
+    return lookup(view, Service, ref)
+
+
+def full_name_of(view: View, key: str) -> str:
+    return full_name(key, (service.spec.name for service in view.services()))
 
 
 def find_newest_task(view: View, ref: str) -> Task:

@@ -5,6 +5,7 @@ from typing import Literal, overload
 
 from core.settings.labels import STACK
 from core.settings.sidecars import SIDECAR_OF
+from core.settings.stacks import full_name
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import FORBIDDEN, ApiError, OperationFailed
 from pyswarm.client.workloads import main_of
@@ -37,10 +38,13 @@ def network_names(client: Client) -> dict[str, str]:
 
 
 def no_such_service(client: Client, reference: str, noun: str = "service") -> str:
-    """Return the error for an unknown service, with a suggestion. Stacks prefix a key, and replace its dots."""
-    key, names = reference.replace(".", "-"), (service["Spec"]["Name"] for service in client.get("/services"))
-    similar = sorted(name for name in names if name == key or name.endswith(f"_{key}"))
-    return f"no such {noun}: {reference}" + (f"; did you mean {similar[0]}?" if similar else "")
+    """Return the error for an unknown service, with a suggestion."""
+    meant = full_name_of(client, reference)
+    return f"no such {noun}: {reference}" + (f"; did you mean {meant}?" if meant else "")
+
+
+def full_name_of(client: Client, key: str) -> str:
+    return full_name(key, (service["Spec"]["Name"] for service in client.get("/services")))
 
 
 def filters_for(stack: str) -> dict[str, dict[str, bool]]:

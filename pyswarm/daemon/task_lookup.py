@@ -5,6 +5,7 @@ from difflib import get_close_matches
 
 from core.errors import FailedPrecondition, NotFound
 from core.model import Service, Task, TaskState, TaskStatus
+from manager.queries.lookup import full_name_of
 from manager.queries.tasks import is_running, is_wanted
 from manager.state.store import View
 
@@ -76,7 +77,7 @@ def running_tasks(view: View, ref: str) -> list[Task]:
     """
     service = view.service_by_name(ref) or view.service(ref)
     if service is None:
-        task = find_task(view, ref)
+        task = None if "." not in ref and full_name_of(view, ref) else find_task(view, ref)
         if task is None:
             raise NotFound(f"there is no service or running task {ref}{_advice(view, ref)}")
         return [task]
@@ -93,5 +94,5 @@ def _advice(view: View, ref: str) -> str:
     if view.service_by_name(name) is not None:
         return f": to see the tasks of {name}, run `pyswarm service ps {name}`"
     names = sorted(service.spec.name for service in view.services())
-    similar = [other for other in names if other.endswith(f"_{name}")] or get_close_matches(name, names, 1)
-    return f" (did you mean {similar[0]}{dot}{place}?)" if similar else ""
+    similar = full_name_of(view, name) or next(iter(get_close_matches(name, names, 1)), "")
+    return f" (did you mean {similar}{dot}{place}?)" if similar else ""

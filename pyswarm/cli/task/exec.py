@@ -14,6 +14,7 @@ from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
 from pyswarm.client.connection import ApiPath, Client, path_to, running_tasks_path
 from pyswarm.client.default_shell import SHELL
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.lookups import full_name_of
 from pyswarm.common import api
 
 _UNKNOWN = 255
@@ -97,16 +98,9 @@ def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:
 def container_of(client: Client, target: str) -> str:
     """Return the id of the first running task if `target` is a service, else `target`. Raises ApiError."""
     if service := unless_not_found(lambda: client.get(path_to("/services", target))):
-        name = target if _only_begins_id(client, target, service["ID"]) else service["Spec"]["Name"]
-        return str(client.get(running_tasks_path(name))[0]["ID"])
+        return str(client.get(running_tasks_path(service["Spec"]["Name"]))[0]["ID"])
     container = unless_not_found(lambda: client.get(ApiPath[api.Identified](f"{path_to('/containers', target)}/json")))
-    if container is None or _only_begins_id(client, target, container["Id"]):
+    # The engine takes `db` for the start of a container's id, while the user means a service such as shop_db.
+    if container is None or (container["Id"].startswith(target) and full_name_of(client, target)):
         client.get(running_tasks_path(target))  # unless it names a task, this fails and suggests a similar name
     return target
-
-
-def _only_begins_id(client: Client, target: str, found_id: str) -> bool:
-    """Return whether a name such as `db` matches an id by chance, while the user means a service such as shop_db."""
-    return found_id.startswith(target) and any(
-        service["Spec"]["Name"].endswith(f"_{target}") for service in client.get("/services")
-    )

@@ -103,11 +103,13 @@ async def test_key_without_its_stack_suggests_the_name_of_its_service(world, lin
     assert "did you mean bookshop_db?" in (await world.pyswarm.run(*line.split())).stderr
 
 
-async def test_exec_does_not_take_a_key_without_its_stack_for_the_start_of_an_id(world, session):
+@pytest.mark.parametrize("line", ["exec {} ls", "service rm {}", "service scale {}=0", "service explain {}"])
+async def test_key_without_its_stack_is_not_taken_for_the_start_of_an_id(world, session, line: str):
     await world.create()
     key = (await get(session, f"/services/{NAME}"))["ID"][:6]
+    assert (await get(session, f"/services/{key}"))["Spec"]["Name"] == NAME
     await world.create(name=f"bookshop_{key}")
-    assert f"did you mean bookshop_{key}?" in (await world.pyswarm.run("exec", key, "ls")).stderr
+    assert f"did you mean bookshop_{key}?" in (await world.pyswarm.run(*line.format(key).split())).stderr
 
 
 async def test_errors_have_a_code_beside_dockers_message(world, session):

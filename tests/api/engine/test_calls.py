@@ -162,6 +162,16 @@ async def test_pyswarm_exec_suggests_a_similar_name(cluster, pyswarm, engine: Fa
     assert refused.exit == 1
 
 
+async def test_pyswarm_exec_does_not_take_a_key_for_the_start_of_a_containers_id(cluster, pyswarm, engine: FakeEngine):
+    await cluster.run("web")
+    (task,), container = cluster.tasks.values(), "cafe" * 16
+    status = replace(task.status, container=ContainerStatus(container))
+    await cluster.write(lambda tx: tx.update(replace(task, status=status)))
+    await cluster.run("shop_cafe", replicas=0)
+    engine.responses[f"/containers/{container}/json"] = {"Id": container}
+    assert "did you mean shop_cafe?" in (await pyswarm.run("exec", "cafe", "true")).stderr
+
+
 async def test_commands_that_work_only_on_the_containers_node_name_it(cluster, docker, engine: FakeEngine):
     await cluster.run("web")
     (task,) = cluster.tasks.values()

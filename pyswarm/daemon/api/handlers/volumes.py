@@ -5,10 +5,11 @@ from collections.abc import Iterator
 from aiohttp import web
 
 from core.errors import NotFound
-from core.model import LocalState, Node, Service, Volume, VolumeAction, VolumeCommand, VolumeSpec
+from core.model import LocalState, Node, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
 from manager.control.validation import validate_service_spec
 from manager.queries import bindings
+from manager.queries.lookup import find_service
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_live
 from manager.state.store import View, lookup
@@ -96,7 +97,7 @@ async def remove(request: web.Request) -> web.Response:
 async def of_service(request: web.Request) -> web.Response:
     """Return the `Problems` with a service's volumes. This is much cheaper than an explanation."""
     view, now = await control(request).read_state()
-    service = lookup(view, Service, request.match_info["ref"])
+    service = find_service(view, request.match_info["ref"])
     found = of_tasks(view, service, list(filter(is_live, view.tasks_of_service(service.id))), now)
     return json_response(api.VolumeNotes(Problems=[finding.message for finding in found]))
 

@@ -30,6 +30,9 @@ _LINK = re.compile(
 _RESPONSE = re.compile(rb"HTTP/1\.1 (\d{3})(?:.*\r\ncontent-length: *(\d{1,6})\r\n)?", re.IGNORECASE | re.DOTALL)
 _MAX_FRAME = 1 << 18
 _HEAD = 4
+_CLOSE = b"\xff" * _HEAD
+"""Like any length above the maximum, it makes the other side close the connection."""
+_CLOSE_SECONDS = 30.0
 
 
 @dataclass(frozen=True)
@@ -117,6 +120,10 @@ async def join(local: Connection, other: Connection, is_framed: bool = True) -> 
     running = [asyncio.create_task(direction) for direction in directions]
     try:
         await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+        if is_framed and not running[1].done():
+            # Closing while the other side still sends would reset the connection, and drop what it has not read yet.
+            await _write(other[1], _CLOSE)
+            await asyncio.wait(running, timeout=_CLOSE_SECONDS)
     finally:
         local[1].close()
         other[1].close()

@@ -8,7 +8,7 @@ from time import monotonic
 import aiohttp
 
 from core.errors import PyswarmError, ResourceExhausted, Unauthenticated, Unavailable
-from core.transport.hijack import Connection
+from core.transport.hijack import Connection, take_over
 from pyswarm.common.gateway import ADDRESS_HEADER, SECRET, exchange, join, refuse
 from pyswarm.common.http import JSON
 from pyswarm.gateway.limits import Failures
@@ -30,7 +30,9 @@ class Daemon:
         head = f"Host: daemon\r\nAuthorization: Bearer {secret}\r\n{ADDRESS_HEADER}: {address}\r\n"
         try:
             async with asyncio.timeout(_TIMEOUT):
-                connection = await asyncio.open_unix_connection(self._path)
+                # Unlike asyncio's own streams, this keeps the daemon's last output after a failed write.
+                loop = asyncio.get_running_loop()
+                connection = take_over(*await loop.create_unix_connection(asyncio.Protocol, self._path))
                 return connection, await exchange(connection, "POST /pyswarm/login", head)
         except Unauthenticated:
             self._failures.add(address, monotonic())

@@ -66,3 +66,16 @@ def test_any_response_gives_a_body_or_a_known_error(head: bytes, rest: bytes) ->
         peer[1].close()
 
     asyncio.run(ask())
+
+
+async def test_input_is_accepted_until_the_other_side_has_read_all_output() -> None:
+    (local, program), (framed, peer) = await pair(), await pair()
+    program[1].write(b"x")
+    program[1].close()
+    joined = asyncio.create_task(join(local, framed))
+    assert await peer[0].readexactly(13) == b"\0\0\0\1x" + bytes(4) + b"\xff" * 4
+    peer[1].write((b"\0\1\0\0" + bytes(1 << 16)) * 100)
+    await peer[1].drain()
+    assert not joined.done()
+    peer[1].close()
+    await joined

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from io import BufferedReader
 
 from core.docker.log_frames import STDERR, STDOUT, FrameParser
-from core.errors import PyswarmError, Unavailable
+from core.errors import PyswarmError
 from pyswarm.client.connection import Client
 
 CHUNK = 32 << 10
@@ -81,8 +81,6 @@ def _send_input(writer: socket.socket) -> None:
 def receive(reader: BufferedReader, is_framed: bool) -> Iterator[tuple[int, bytes]]:
     """Yield the command's output in parts, each with the number of its stream."""
     frames = FrameParser()
-    try:
+    with suppress(ConnectionResetError):  # a Unix socket ends so, after all output, if some input was left unread
         while chunk := reader.read1(CHUNK):
             yield from frames.feed(chunk) if is_framed else [(STDOUT, chunk)]
-    except ConnectionError as error:
-        raise Unavailable(f"lost the connection to the daemon: {error}. The command may still run") from None

@@ -18,7 +18,7 @@ _PERIOD = 2.0
 _ROUTE_PERIOD = 0.4
 """The same while only routes are awaited."""
 _MAX_URLS = 10
-_START_KINDS, _QUIET_START = ("starting", "dependency"), 45.0
+_START_KINDS, _QUIET_START = ("starting", "dependency"), 30.0
 """Warnings of these kinds are usual while a database starts, so a display omits them for this many seconds."""
 _UNRELATED = ("rolled-back", "name", "host", "daemon")
 """The kinds of warnings that do not show whether the present tasks work."""
@@ -33,7 +33,7 @@ class Verification:
     failure_timeout: float = float("inf")
     findings: Sequence[api.Finding] = field(default=(), init=False)
     _read_at: float = field(default=-_PERIOD, init=False)
-    _began_at: float = field(default=float("inf"), init=False)
+    _first_seen: dict[str, float] = field(default_factory=dict, init=False)
     _had_ended: bool = field(default=False, init=False)
     _failing_since: float | None = field(default=None, init=False)
     _first_texts: dict[tuple[str, int], str] = field(default_factory=dict, init=False)
@@ -98,9 +98,9 @@ class Verification:
         """
         lines = []
         before, self._first_texts = self._first_texts, {}
-        is_early = self._read_at - self._began_at < _QUIET_START
         for finding in self.problems:
-            if is_early and finding["Kind"] in _START_KINDS and finding["Severity"] != ERROR:
+            age = self._read_at - self._first_seen.setdefault(finding["Kind"], self._read_at)
+            if age < _QUIET_START and finding["Kind"] in _START_KINDS and finding["Severity"] != ERROR:
                 continue
             if is_up and not (finding.get("Undecided") and (self._had_ended or finding["Severity"] == ERROR)):
                 continue
@@ -119,7 +119,7 @@ class Verification:
         period = _ROUTE_PERIOD if has_ended and self.awaited_route and not self.problems else _PERIOD
         if has_ended != self._had_ended or (not is_final and now - self._read_at >= period):
             self.findings, self._read_at = self.read(), now
-        self._had_ended, self._began_at = has_ended, min(self._began_at, now)
+        self._had_ended = has_ended
 
 
 def url_lines(urls: Sequence[str]) -> list[str]:

@@ -42,7 +42,7 @@ def test_display_omits_the_warnings_of_a_usual_start_but_a_failure_names_them():
     slow = {"Kind": "starting", "Severity": "warning", "Message": "slow"}
     blocked = {"Kind": "dependency", "Severity": "error", "Message": "blocked"}
     verification = Verification(lambda: [blocked, slow])
-    for now, texts in [(100, ["blocked"]), (140, ["blocked"]), (150, ["blocked", "slow"])]:
+    for now, texts in [(100, ["blocked"]), (128, ["blocked"]), (130, ["blocked", "slow"])]:
         verification.checked(Report(), now)
         assert [line.text for line in verification.shown(is_up=False)] == texts
         assert verification.causes == [blocked, slow]

@@ -17,7 +17,7 @@ from manager.queries.bindings import policy_of, users_of
 from manager.queries.encryption import uses_encrypted_network
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about
 from manager.queries.ingress_network import ingress_bindings
-from manager.queries.nodes import hostname_of
+from manager.queries.nodes import hostname_of, remedy_while_down
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.storage.paths.advice import folders_on
@@ -77,7 +77,7 @@ def _not_ready(view: View, node: Node) -> Finding:
     cause = f" ({node.status.message})" if node.status.message else ""
     if node.status.state is not NodeState.DOWN:
         return Finding(Code.NODE, Severity.WARNING, f"node has no session with the leader yet{cause}")
-    found = Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", "start or reconnect it")
+    found = Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", remedy_while_down(node))
     if data or node.manager is not None:  # the findings about its data and the quorum have the first steps
         return found
     return replace(found, remedy=f"{found.remedy}; if it is gone for good", command=f"pyswarm node rm {node.id}")

@@ -36,10 +36,11 @@ _FAILURES = {
     TaskState.REJECTED: "rejected",
 }
 _ENDING_COMMAND = "the command of a service should keep running"
+_CHANGE_THE_COMMAND = "unless Docker or the container was stopped on {host}, change the command"
 _USE_A_JOB = Remedy(
-    "change the command, or use a job for work that ends", "pyswarm service create --mode replicated-job"
+    f"{_CHANGE_THE_COMMAND}, or use a job for work that ends", "pyswarm service create --mode replicated-job"
 )
-_RUN_ONCE = 'change the command, or for work that ends set `restart: "no"` or the mode of a job in the compose file'
+_RUN_ONCE = f'{_CHANGE_THE_COMMAND}, or for work that ends set `restart: "no"` or the mode of a job in the compose file'
 _KEEP_AWAY = "pyswarm service update --constraint-add node.hostname!={host} {service}"
 """A remedy with this command gets the words that offer it, unless the service is bound to the node."""
 _READ_LOGS = Remedy("read the tasks' output", "pyswarm service logs {service}")

@@ -39,3 +39,10 @@ def node_changed(event: Event) -> bool:
         or (node.spec, node.role, node.description) != (old.spec, old.role, old.description)
         or (node.status.state, node.status.addr) != (old.status.state, old.status.addr)
     )
+
+
+def remedy_while_down(node: Node) -> str:
+    """Return what to do about a node that is not ready. A node that reports the cause itself is still connected."""
+    if node.description and node.status.message and node.status.message == node.description.engine_error:
+        return "see `pyswarm info` and `systemctl status pyswarm docker` there"
+    return "start or reconnect it"

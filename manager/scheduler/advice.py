@@ -12,6 +12,7 @@ from core.words import pluralize
 from manager.queries.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
 from manager.queries.encryption import encryption_problem
 from manager.queries.finding import Remedy
+from manager.queries.nodes import remedy_while_down
 from manager.scheduler import unknown_keys
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import IPV6, OVERLAY, Requirements, units
@@ -31,8 +32,7 @@ def on_readiness(wanted: Requirements, node: NodeInfo) -> Iterator[Reason]:
     state, availability = node.node.status.state, node.node.spec.availability
     if state is not NodeState.READY:
         message = node.node.status.message
-        is_own_fault = message.startswith("pyswarm cannot")
-        remedy = "see `pyswarm info` and the daemon's log there" if is_own_fault else "start or reconnect it"
+        remedy = remedy_while_down(node.node)
         yield f"is {state.name.lower()}{f' ({message})' if message else ''}: {remedy}"
     elif node.suspect:
         yield "its connection broke a moment ago: wait until the node reconnects or is marked as down"

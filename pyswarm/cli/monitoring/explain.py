@@ -78,6 +78,8 @@ def status(client: Client, strict: bool, shown_as: str) -> None:
 def _with_subject(finding: api.Finding) -> api.Finding:
     subject = finding["Subject"]
     name = f"{subject['Type']} {subject.get('Name', '')}".strip()
+    if subject["Type"] == "image":  # the message begins with its long name
+        return finding
     if subject["Type"] == "route":
         name += f" of {', '.join(finding['Services'])}"
     return {**finding, "Message": f"{name}: {finding['Message']}"}

@@ -37,6 +37,14 @@ async def test_explain_lists_the_problems_of_nodes_and_services_with_their_comma
     assert "| cannot reach db" in of_service["Details"]
 
 
+@pytest.mark.parametrize(("cause", "remedy"), [("no engine", "systemctl status"), ("heartbeat failure", "reconnect")])
+async def test_remedy_for_a_down_node_depends_on_whether_it_is_connected(world, cause: str, remedy: str):
+    described = replace(DESCRIPTION, hostname="vm", engine_error="no engine")
+    await on_node(status=NodeStatus(NodeState.DOWN, cause), description=described)(world)
+    for command in (["explain"], ["service", "explain", NAME]):
+        assert remedy in (await world.pyswarm(*command)).stdout
+
+
 async def test_filters_select_findings_and_refuse_unknown_values(world, session):
     await world.create("--replicas", "0")
     await world.cluster.add_node("w1")

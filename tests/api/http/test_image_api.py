@@ -219,6 +219,8 @@ async def test_explain_names_missing_copies(session, cluster, pyswarm):
     await create_service(session, (await push(session, "web", V1))["Reference"])
     await set_state(cluster, other.id, NodeState.DOWN)
     assert "has 1 of 2 copies: w1 is down" in (await pyswarm.run("service", "explain", "web")).stdout
+    (line,) = (line for line in (await pyswarm.run("explain")).lines if "has 1 of 2 copies" in line)
+    assert line.count("image ") == 1
 
 
 async def test_image_in_use_is_not_removed(session, cluster):

@@ -20,7 +20,6 @@ ALLOWED = {
     "manager/notifications/texts.py": _LAYOUT,
     "manager/orchestrator/start_conditions.py": _STORED,
     "manager/orchestrator/update_status.py": _STORED,
-    "manager/scheduler/advice.py": _STORED,
     "manager/storage/volumes/problems.py": _STORED,
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
     "pyswarm/client/errors.py": _LAYOUT,

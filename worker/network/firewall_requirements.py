@@ -93,9 +93,10 @@ def unmet(requirements: Iterable[Requirement], rulesets: Sequence[Ruleset]) -> I
                 ports = f"port{'s' if len(dropped) > 1 else ''} {', '.join(map(_port, dropped))}"
                 commands = dict.fromkeys(_command(ruleset, packet, chain) for packet, chain in dropped.items())
                 reload = ("firewall-cmd --reload",) if _program(ruleset) == "firewalld" else ()
+                save = "" if _program(ruleset) in ("ufw", "firewalld") else ", and save the rules for the next boot"
                 yield (
                     f"{_title(ruleset)} drops {requirement.text.format(ports=ports)}: accept them, for example with "
-                    f"`{'; '.join((*commands, *reload))}`"
+                    f"`{'; '.join((*commands, *reload))}`{save}"
                 )
 
 

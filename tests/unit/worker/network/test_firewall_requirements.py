@@ -51,3 +51,10 @@ def test_rules_for_ipv6_matter_only_if_networks_or_nodes_use_ipv6() -> None:
 def test_closed_published_port_is_reported_as_open_to_other_clients() -> None:
     (message,) = unmet(for_published({("tcp", 8080)}), [from_iptables("iptables", UFW)])
     assert "published port 8080/tcp from inside the cluster and over IPv6, while the kernel forwards" in message
+
+
+def test_advice_says_to_save_only_rules_that_a_reboot_would_lose() -> None:
+    firewalls = [from_iptables("iptables", rules) for rules in ("-P INPUT DROP", UFW)]
+    plain, with_ufw = unmet(for_published({("tcp", 8080)}), firewalls)
+    assert plain.endswith("--dport 8080 -j ACCEPT`, and save the rules for the next boot")
+    assert with_ufw.endswith("`ufw allow 8080/tcp`")

@@ -123,9 +123,10 @@ def restore(
         _dismiss_failure(client, started)
         raise
     data_at = read_volume(client, started["Name"]).get("Transfer", {}).get("DataAt")
-    print_text(
-        f"Restored {restored} on {destination}" + (f", with the data of {local_time(data_at)}." if data_at else ".")
-    )
+    when = f", with the data of {local_time(data_at)}" if data_at else ""
+    users = "" if new_name else ", ".join(started["Services"])
+    restart = f" The tasks of {users} now start with it, and may need some time to respond." if users else ""
+    print_text(f"Restored {restored} on {destination}{when}.{restart}")
     if new_name:
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
     elif before is not None and before["Hostname"]:

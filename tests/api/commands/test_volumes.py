@@ -168,6 +168,8 @@ async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm,
     assert "--node-is-off" in (await pyswarm.run("volume", "restore", "shop_data")).stderr
     restored = await nodes.run("volume restore shop_data --node-is-off")
     assert restored.lines[-2].startswith("Restored shop_data on w2, with the data of 2026-")
+    assert "The tasks of shop_db now start with it" in restored.lines[-2]
+    assert "now start" not in trial.stdout
     assert restored.lines[-1].startswith("Old data on w1 is set aside when the node is back")
 
 

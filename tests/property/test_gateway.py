@@ -4,7 +4,7 @@ import asyncio
 import socket
 from contextlib import suppress
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument, PyswarmError
@@ -14,6 +14,8 @@ LINK = Link("ops.example.com", 2376, "a" * 64, ("192.0.2.1", "2001:db8::1"), "ps
 
 
 @given(st.integers(0, len(LINK.text)), st.integers(0, 5), st.text(max_size=5))
+@example(LINK.text.index(",psi_"), 5, "")
+@example(LINK.text.index("_"), 5, ".")
 def test_changed_link_is_parsed_or_refused_without_its_secret(at: int, cut: int, added: str) -> None:
     text, message = LINK.text[:at] + added + LINK.text[at + cut :], ""
     try:

@@ -32,6 +32,22 @@ def test_metrics_are_served_on_localhost(web: Cluster) -> None:
     assert "swarm_raft_applied_index" in wait_for("five nodes are ready", served)
 
 
+def test_RFT_02_running_leader_and_stopped_manager_may_get_a_new_address(web: Cluster) -> None:
+    # This must not follow `long_heartbeat`: a node that has connected in it is slow to notice the loss of the leader.
+    moved, other = web.leader(), web.follower()
+    before = web.containers(moved)
+    set_address(web, moved, new := str(web.lab.config.subnet[100]))
+    try:
+        wait_for_manager(web, moved, new, other)
+        assert web.containers(moved) == before
+        assert len(web.answers(web.host(other), PORT, 5)) == 5
+    finally:  # the later tests need the old address
+        web.stop_daemon(moved)
+        set_address(web, moved, web.host(moved).address)
+        web.host(moved).start_daemon()
+    wait_for_manager(web, moved, web.host(moved).address, other)
+
+
 def test_containers_and_ports_survive_a_stopped_daemon(web: Cluster) -> None:
     before = web.containers("w1")
     with web.long_heartbeat():
@@ -75,20 +91,6 @@ def test_running_worker_may_get_a_new_address(web: Cluster) -> None:
             web.wait_ready(5)
             assert web.containers("w1") == before
             assert len(web.answers(web.host("m1"), PORT, 5)) == 5
-
-
-def test_RFT_02_running_leader_and_stopped_manager_may_get_a_new_address(web: Cluster) -> None:
-    moved, other = web.leader(), web.follower()
-    before = web.containers(moved)
-    set_address(web, moved, new := str(web.lab.config.subnet[100]))
-    wait_for_manager(web, moved, new, other)
-    assert web.containers(moved) == before
-    assert len(web.answers(web.host(other), PORT, 5)) == 5
-
-    web.stop_daemon(moved)
-    set_address(web, moved, web.host(moved).address)
-    web.host(moved).start_daemon()
-    wait_for_manager(web, moved, web.host(moved).address, other)
 
 
 def test_drained_node_has_no_tasks_until_it_is_active_again(web: Cluster) -> None:

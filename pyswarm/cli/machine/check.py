@@ -63,7 +63,8 @@ def check(
     import asyncio
 
     from pyswarm.daemon.node.executor_choice import stored_executor
-    from pyswarm.tools.check.findings import Finding, Status, node_findings
+    from pyswarm.daemon.node.state import NODE_FILE
+    from pyswarm.tools.check.findings import STOPPED_DAEMON, Finding, Status, node_findings
 
     if os.geteuid() != 0:
         raise FailedPrecondition("only root can see the firewall and the processes that use ports: run this as root")
@@ -71,6 +72,8 @@ def check(
         daemon, failure = client.get("/info") if client.is_up() else None, []
     except PyswarmError as error:
         daemon, failure = None, [Finding("node", Status.UNKNOWN, error.message)]
+    if not (daemon or failure) and os.path.exists(state_dir / NODE_FILE):
+        failure = [STOPPED_DAEMON]
     membership = daemon["Swarm"] if daemon else {}
     encrypts = encrypt_networks or membership.get("Cluster", {}).get("Spec", {}).get("EncryptNetworks", False)
     present = executor_of(daemon) if daemon else stored_executor(state_dir)

@@ -138,6 +138,11 @@ def node_ports(swarm: api.SwarmInfo, defaults: tuple[int, int]) -> tuple[int, in
     )
 
 
+STOPPED_DAEMON = Finding(
+    "node", Status.WARNING, "this machine is in a cluster, but its daemon does not run: run `systemctl start pyswarm`"
+)
+
+
 def node_findings(info: api.Info, others: Iterable[Finding]) -> Iterator[Finding]:
     """Judge `info`, the daemon's response to GET /info. Leave out the warnings that `others` contain."""
     known = {finding.details for finding in others}

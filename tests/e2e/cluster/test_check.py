@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from core.ports import DATA_PATH_PORT
+from pyswarm.daemon.node.state import NODE_FILE
 from tests.support.fakes.fake_engine import FakeEngine
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.servers.api_server import serve
@@ -68,7 +69,9 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     assert code == 0, found
     assert len(found["reach ok"]) == 4
     assert not (tmp_path / "state").exists()
+    assert "node warning" not in found
 
+    (tmp_path / NODE_FILE).touch()
     own.set("net.ipv4.conf.all.rp_filter=1")
     own.ip("link set eth0 mtu 1400")
     own.call(run, "nft", FIREWALL)
@@ -77,6 +80,7 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     with closing(own.call(udp_server, DATA_PATH_PORT)):
         code, found = await check(own, engine, tmp_path, "192.168.55.2")
     assert code == 1
+    assert "its daemon does not run" in found["node warning"][0]
     assert "run `sysctl -w net.ipv4.conf.all.rp_filter=2`" in found["settings error"][0]
     assert "table `inet office` drops forwarded packets" in found["firewall error"][0]
     assert "incoming packets to port 7947/tcp" in found["firewall error"][1]

@@ -137,7 +137,7 @@ class Building:
             if self._choice == "client" or not is_admin:
                 raise FailedPrecondition(f"this machine cannot build: {error.message}") from None
             if shutil.which("docker"):
-                self._reporter.info(f"Not using this machine's docker command: {error.message}")
+                self._reporter.info(f"A node builds instead of this machine's Docker: {error.message}")
             return [_with_engine(node)]
         return [own, node] if self._choice == "auto" and is_admin and node.has_engine else [own]
 

@@ -111,7 +111,7 @@ async def test_image_of_another_stack_with_the_same_labels_is_not_reused(project
 
 async def test_auto_says_why_it_skips_an_installed_docker(project):
     output = await project.deploy()
-    assert re.search(r"Not using this machine's docker command: .*no-engine\.sock", output)
+    assert re.search(r"A node builds instead of this machine's Docker: .*no-engine\.sock", output)
 
 
 async def test_safe_deployment_shows_only_the_steps_unless_the_build_fails(project):

@@ -74,7 +74,8 @@ def test_error_in_the_router_ends_no_other_part(tmp_path: Path) -> None:
             "the node has reported the fault",
             lambda: "InjectedError" in cluster.nodes()["m1"]["Status"].get("Message", ""),
         )
-        assert functions(others - daemon.tasks()) <= OF_THE_SESSION
+        # The list lacks a task that has just been woken. One that was replaced never returns with its name.
+        wait_for("the other tasks still run", lambda: functions(others - daemon.tasks()) <= OF_THE_SESSION)
         deploy(cluster, tmp_path / "stack.yml", "second")
 
 

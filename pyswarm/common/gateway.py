@@ -24,7 +24,7 @@ INVITATION, TOKEN = "psi_", "pst_"
 """The beginnings of secrets."""
 SECRET = re.compile(r"ps[it]_[0-9a-f]{64}")
 _ADDRESS = r"(?![^,]*[0-9a-f]{48})[0-9A-Za-z.:-]{1,253}"
-"""A secret with a damaged prefix must not count as an address, which would reach DNS servers and error messages."""
+"""Excludes long runs of hex digits: such a run is a damaged secret, which must reach no DNS server or error."""
 _LINK = re.compile(
     r"https://(?P<host>[a-z0-9.-]{1,253}):(?P<port>[1-9][0-9]{0,4})/#(?P<root>[0-9a-f]{64})"
     rf"(?P<addresses>(?:,{_ADDRESS}){{0,32}})(?:,(?P<secret>{SECRET.pattern}))?"

@@ -139,7 +139,10 @@ def node_ports(swarm: api.SwarmInfo, defaults: tuple[int, int]) -> tuple[int, in
 
 
 STOPPED_DAEMON = Finding(
-    "node", Status.WARNING, "this machine is in a cluster, but its daemon does not run: run `systemctl start pyswarm`"
+    "node",
+    Status.WARNING,
+    "this machine is in a cluster, but its daemon does not run: run `systemctl start pyswarm`, or `pyswarm daemon` if "
+    "there is no systemd unit",
 )
 
 

@@ -18,7 +18,10 @@ from tests.support.servers.versions import RELEASES, Release, unpack
 
 READ = """
 import sys
-from manager.store import Store  # its place in the released versions
+try:
+    from manager.state.store import Store
+except ModuleNotFoundError:  # up to version 0.3.0
+    from manager.store import Store
 store = Store()
 store.restore(1, iter([sys.stdin.buffer.read()]))
 print(store.cluster.id)
@@ -40,7 +43,8 @@ def test_release_reads_snapshots_of_its_level_and_refuses_higher_levels(tmp_path
         return subprocess.run(command, cwd="/", env=environment, input=snapshot(level), capture_output=True)
 
     assert read(release.level).stdout == b"c1\n"
-    assert b"a newer version of pyswarm wrote it" in read(LEVEL).stderr
+    higher_level = max(LEVEL, release.level + 1)  # the newest release can have the level of this version
+    assert b"a newer version of pyswarm wrote it" in read(higher_level).stderr
 
 
 def test_snapshot_of_a_later_version_is_refused() -> None:

@@ -9,8 +9,6 @@ from typing import Generic, TypeVar
 
 from core.errors import InvalidArgument
 
-SINCE = 5
-"""The first feature level (core.levels) that supports host addresses."""
 ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104
 _BROADCAST = "255.255.255.255"
 

@@ -1,13 +1,22 @@
 """Feature levels. A manager's level determines which fields, kinds of objects and enumeration values it can store.
 
-Version 0.1.0 has level 1, 0.2.0 has level 4, and 0.3.0 has level 5. Raise LEVEL, at most once per release, if this
-version stores a field, kind of object or enumeration value that the last release does not have. Mark the addition with
-the options of proto/level.proto.
+Add a level, at most one per version, if this version stores a field, kind of object or enumeration value that the last
+released version does not have. Mark the addition with the options of proto/level.proto.
 """
 
 FIRST = 1
-"""The level of managers that report no level."""
-LEVEL = 6
+"""The level of version 0.1.0, whose nodes report no level."""
+LEVEL_UDP = 2
+"""Adds published UDP ports and the PROXY protocol. Version 0.2.0, with level 4, is the first that includes it."""
+LEVEL_NETWORKS = 3
+"""Adds networks and published SCTP ports, also before version 0.2.0."""
+LEVEL_0_3 = 5
+"""Version 0.3.0 adds routes, volumes, project paths, stored images, ports on host addresses, encrypted networks,
+canary updates, cron jobs, autoscaling and sidecars."""
+LEVEL_0_4 = 6
+"""Version 0.4.0 adds releases, readiness, one-off jobs, teams, the gateway, the audit trail, notifications, `status`,
+`recover`, checks of backups, log limits, and the routes' `https`, `idempotent`, `password` and access log."""
+LEVEL = LEVEL_0_4
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"
 """The header with the level in the daemon's response to a ping. An older daemon ignores newer fields of requests."""

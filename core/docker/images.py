@@ -11,8 +11,6 @@ if TYPE_CHECKING:  # commands start faster without the model
 DOCKER_HUB = "docker.io"
 CLUSTER_REGISTRY = "pyswarm.invalid"
 """The registry in the names of the cluster's own images. No name server resolves it."""
-SINCE = 5
-"""The first feature level with stored images."""
 DEFAULT_TAG = "latest"
 PROJECT_PATH = "pyswarm.project-path"
 """The label of images that hold files of a project, not a container's file system."""

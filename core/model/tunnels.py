@@ -11,8 +11,6 @@ A node replaces its key in four steps, so that no packet waits for a repeated ha
 
 from dataclasses import dataclass
 
-SINCE = 5
-"""The first feature level (core.levels) with encrypted networks."""
 WIREGUARD = "wireguard"
 """The network feature of a node that can encrypt. Leaders of version 0.2.0 would accept the name `encrypted`, and then
 send an encrypted ingress network to nodes that do not encrypt it."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3
 from core.settings.label_families import Family, InvalidLabel, duration, invalid, setting
 from core.units import format_size, parse_size
 
@@ -16,8 +17,6 @@ if TYPE_CHECKING:  # commands start faster without the model
 
 LABEL = "pyswarm.autoscale"
 DOWN_AFTER = f"{LABEL}.down-after"
-SINCE = 5
-"""The first feature level (core.levels) with autoscaling."""
 READY_AFTER = 30 * SECOND
 """A task's load counts once the task has been healthy for this time (ns), so that start-up load adds no tasks."""
 MEMORY_WARNING = (
@@ -153,7 +152,7 @@ FAMILY = Family(
     "autoscale",
     LABEL,
     Autoscale,
-    SINCE,
+    LEVEL_0_3,
     missing=("it needs a range of replicas", f"{LABEL}=2-10"),
     examples=("--autoscale 2-10 --autoscale-cpu 0.5", "{replicas: 2-10, cpu: 0.5}"),
     removal="Remove the autoscaling, and keep the number of replicas.",

@@ -2,8 +2,6 @@
 
 from core.model import LogDriver
 
-SINCE = 6
-"""The first feature level (core.levels) with the limit."""
 DEFAULT = 50 << 20
 SMALLEST = 64 << 10
 UNROTATED_DRIVER = "json-file"

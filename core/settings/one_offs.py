@@ -16,8 +16,6 @@ OF_STACK = "pyswarm.one-off-stack"
 """The label with the name of that service's stack."""
 TERMINAL = "pyswarm.one-off-terminal"
 """The label with the first size of the job's terminal: `HEIGHTxWIDTH`."""
-SINCE = 6
-"""The first feature level that has one-off jobs."""
 INPUT_WINDOW = 64
 """The number of frames of input that a client sends before the manager must have passed one on."""
 LEASE_SECONDS = 60

@@ -15,8 +15,6 @@ SHARED = "pyswarm.shared-paths"
 """A label with the targets of bind mounts whose sources have the same data on all nodes that have them."""
 PATHS = "paths"
 """A value of `NodeDescription.volume_features`: the node checks and reports paths."""
-SINCE = 5
-"""The first feature level at which the labels take effect."""
 MAX_PATHS = 1_000
 """The maximum number of paths that the nodes check."""
 PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty", ".DS_Store", "lost+found"})

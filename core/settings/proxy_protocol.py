@@ -10,8 +10,6 @@ from core.errors import InvalidArgument
 
 LABEL = "pyswarm.proxy-protocol"
 """The label's value lists published ports, such as `8080,8443:v1`. A port without a version uses version 2."""
-SINCE = 2
-"""Nodes and managers support the label if they have at least this feature level (core.levels)."""
 
 _VERSIONS = {"": 2, "v1": 1, "v2": 2}
 

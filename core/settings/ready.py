@@ -6,6 +6,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_4
 from core.model import Readiness, ReadyState, Task
 from core.settings.label_families import Family, quoted, setting
 from core.units import parse_duration
@@ -45,7 +46,7 @@ class Settings:
     # fmt: on
 
 
-FAMILY = Family("ready", LABEL, Settings, since=6)
+FAMILY = Family("ready", LABEL, Settings, since=LEVEL_0_4)
 
 
 def valid_settings(labels: Mapping[str, str]) -> Settings:

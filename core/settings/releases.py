@@ -2,8 +2,6 @@
 
 from enum import StrEnum
 
-SINCE = 6
-"""The first feature level (core.levels) that has releases."""
 SAFE, SWARM = "safe", "swarm"
 """The release policies. A cluster without one has `swarm`."""
 DEFAULT_HISTORY = 5

@@ -12,16 +12,13 @@ from itertools import count
 from typing import Any
 
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3, LEVEL_0_4
 from core.model import Task, TaskSpec
 from core.model.routes import Route
 from core.settings.label_families import Setting, boolean, invalid, label_text, quoted
 from core.words import shortened
 
 PREFIX = "pyswarm.route."
-SINCE = 5
-"""The first feature level at which the labels take effect."""
-OPTIONS_SINCE = 6
-"""The first feature level with the protocol `https`, the keys `idempotent` and `password`, and the access log."""
 
 ROUTER_NAME = "pyswarm-router"
 ROUTER_RUNTIME = "pyswarm-router"
@@ -86,12 +83,12 @@ def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
 
 def level_for(route: Route) -> int:
     """Return the first feature level that knows all settings of the route."""
-    return OPTIONS_SINCE if route.protocol == HTTPS or route.idempotent or route.password else SINCE
+    return LEVEL_0_4 if route.protocol == HTTPS or route.idempotent or route.password else LEVEL_0_3
 
 
 def described(route: Route) -> str:
     """Return "a route", with its settings if they need more than the first level with routes."""
-    return "a route" if level_for(route) == SINCE else f"a route with {settings_of(route)}"
+    return "a route" if level_for(route) == LEVEL_0_3 else f"a route with {settings_of(route)}"
 
 
 def route_fields(labels: Mapping[str, str]) -> dict[str, dict[str, str]]:

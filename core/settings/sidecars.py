@@ -5,14 +5,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3
 from core.settings.label_families import Family, quoted, setting
 from core.settings.labels import STACK
 
 SIDECAR_OF = "pyswarm.sidecar-of"
 SHARES = "pyswarm.sidecar-shares"
 NETWORK, PID, IPC, VOLUMES, VOLUMES_READ_ONLY = SHAREABLE = ("network", "pid", "ipc", "volumes", "volumes:ro")
-SINCE = 5
-"""The first feature level (core.levels) with sidecars."""
 
 
 def _name(text: str) -> str:
@@ -58,7 +57,7 @@ FAMILY: Family[Sidecar] = _SidecarFamily(
     "sidecar-of",
     "pyswarm.sidecar",
     Sidecar,
-    SINCE,
+    LEVEL_0_3,
     missing=(f"only a sidecar can share something: name its main service in {SIDECAR_OF}", ""),
     examples=("--sidecar-of web", "{service: web, shares: [network, volumes]}"),
 )

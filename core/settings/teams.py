@@ -12,8 +12,6 @@ from core.model import Resources, RunOptions, TaskSpec, TeamSpec
 from core.settings.label_families import quoted
 from core.units import format_size
 
-SINCE = 6
-"""The first feature level with teams, users and the gateway."""
 _NAME = re.compile(r"(?=.{1,40}\Z)(?!cache\Z|pyswarm)[a-z0-9]+(?:-[a-z0-9]+)*", re.DOTALL)
 _STACK = re.compile(r"[^_./]*")
 NAME_RULE = "use up to 40 lower-case letters, digits and single hyphens, and neither `cache` nor `pyswarm...`"

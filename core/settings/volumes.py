@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3
 from core.model import Mount, TaskSpec
 from core.settings.label_families import Family, setting
 from core.units import parse_duration
@@ -19,8 +20,6 @@ from core.units import parse_duration
 if TYPE_CHECKING:
     from core.settings.cron_times import Schedule
 
-SINCE = 5
-"""The first feature level (core.levels) with volumes."""
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 MAX_NAME = 255
 
@@ -262,7 +261,7 @@ class _VolumeFamily(Family[Settings]):
             raise InvalidArgument(f"invalid volume label {label}={text!r}: {error.message}") from None
 
 
-FAMILY: Family[Settings] = _VolumeFamily("volume", PREFIX, Settings, SINCE)
+FAMILY: Family[Settings] = _VolumeFamily("volume", PREFIX, Settings, LEVEL_0_3)
 check_labels = FAMILY.read
 
 

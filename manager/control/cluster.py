@@ -4,8 +4,9 @@ from dataclasses import replace
 
 from core.docker.image_cache import OFF
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
+from core.levels import LEVEL_0_4
 from core.model import Cluster, ClusterSpec
-from core.settings.releases import SAFE, SINCE, SWARM
+from core.settings.releases import SAFE, SWARM
 from core.settings.volumes import parse_backup
 from identity.certificates import root_fingerprint
 from identity.root import check_root, create_root
@@ -72,7 +73,7 @@ def _backup_plan(view: View, given: str, present: str) -> str:
 
 def _check_node_levels(view: View) -> None:
     found = (node.description for node in view.nodes() if node.description is not None)
-    if outdated := sorted(description.hostname for description in found if description.level < SINCE):
+    if outdated := sorted(description.hostname for description in found if description.level < LEVEL_0_4):
         raise FailedPrecondition(
             f"the release policy {SAFE} needs the readiness checks of a newer version of pyswarm on all nodes: update "
             f"pyswarm on {', '.join(outdated)}"

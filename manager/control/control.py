@@ -13,6 +13,7 @@ from core.clock import Clock
 from core.docker.images import KEY_BYTES
 from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.ids import ID_LENGTH, base36, new_id
+from core.levels import LEVEL_0_4
 from core.model import (
     Cluster,
     ClusterSpec,
@@ -449,8 +450,8 @@ class Control:
 
     async def request_run(self, ref: str, is_check: bool) -> None:
         now = self._clock.now()
-        if level_of(self._store) < targets.SINCE:
-            raise too_new_error(TooNew("a run on a backup target", targets.SINCE), self._members(), self._store)
+        if level_of(self._store) < LEVEL_0_4:
+            raise too_new_error(TooNew("a run on a backup target", LEVEL_0_4), self._members(), self._store)
         await self._replicator.update(lambda tx: targets.request_run(tx, ref, is_check, now))
 
     async def check_kind(self, kind: Kind) -> None:

@@ -6,7 +6,8 @@ from functools import partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
-from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec, tunnels
+from core.levels import LEVEL_0_3
+from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec
 from core.model.network import is_encrypted
 from core.settings.service import settings_of
 from manager.control import objects
@@ -130,7 +131,7 @@ def _publishes_on_all_nodes(spec: ServiceSpec) -> bool:
 
 def _check_encryption(view: View) -> None:
     advice = "For a network without encryption, set its option encrypted=false"
-    if level_of(view) < tunnels.SINCE:
+    if level_of(view) < LEVEL_0_3:
         raise FailedPrecondition(f"encrypted networks need a newer version of pyswarm on all managers. {advice}")
     if not any(map(can_encrypt, view.nodes())):
         example = min((f" ({hostname_of(node)}: {encryption_problem(node)})" for node in view.nodes()), default="")

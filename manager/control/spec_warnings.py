@@ -3,7 +3,8 @@
 import re
 from collections.abc import Iterator
 
-from core.host_addresses import SINCE, is_loopback, is_wildcard
+from core.host_addresses import is_loopback, is_wildcard
+from core.levels import LEVEL_0_3
 from core.model import Protocol, PublishMode, Service, ServiceSpec
 from core.settings.service import settings_of
 from manager.queries.tasks import is_running, replaces_tasks
@@ -19,7 +20,7 @@ def address_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:
         return
     nodes = list(view.nodes())
     descriptions = (node.description for node in nodes if node.description is not None)
-    if outdated := sorted(item.hostname for item in descriptions if item.level < SINCE):
+    if outdated := sorted(item.hostname for item in descriptions if item.level < LEVEL_0_3):
         yield (
             f"{spec.name} has ports with a host address. Nodes with an older version of pyswarm do not serve these "
             f"ports, and get no tasks of the service: update pyswarm on {', '.join(outdated)}"

@@ -5,11 +5,12 @@ from dataclasses import replace
 from functools import cached_property
 
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3, LEVEL_0_4
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
-from core.settings.routes import HTTPS, OFF, OPTIONS_SINCE, ROUTER_NAME, SINCE, routes_of, tls_of
+from core.settings.routes import HTTPS, OFF, ROUTER_NAME, routes_of, tls_of
 from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
@@ -88,7 +89,7 @@ class RouteCheck:
         served, without_servers = self._served(service, routes), None
         for route in routes:
             url = url_of(view, route)
-            if level_of(view) < SINCE:
+            if level_of(view) < LEVEL_0_3:
                 found = [_not_in_effect(service)]
             elif route not in served:
                 found = [self._taken(service, route, url)]
@@ -278,14 +279,12 @@ def of_router(view: View, now: int) -> Iterator[Finding]:
 
 
 def outdated_routers(view: View) -> str:
-    """Return the names of the nodes whose router tasks ignore the settings of `OPTIONS_SINCE`."""
+    """Return the names of the nodes whose router tasks ignore the settings that version 0.4.0 added."""
     service = router_service(view)
     nodes = (
         (view.node(task.node_id) for task in view.tasks_of_service(service.id) if is_wanted(task)) if service else ()
     )
-    names = {
-        hostname_of(node) for node in nodes if node and node.description and node.description.level < OPTIONS_SINCE
-    }
+    names = {hostname_of(node) for node in nodes if node and node.description and node.description.level < LEVEL_0_4}
     return ", ".join(sorted(names))
 
 

@@ -4,8 +4,9 @@ from functools import partial
 from weakref import WeakKeyDictionary
 
 from core.codec import encode
-from core.docker.images import KEPT_BUILDS, MIN_AGE, SINCE, images_of
+from core.docker.images import KEPT_BUILDS, MIN_AGE, images_of
 from core.ids import IdSource
+from core.levels import LEVEL_0_3
 from core.model import Image, Task
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.images.cache import is_cache_on, switches_cache
@@ -54,7 +55,7 @@ class ImageFeed(Feed):
     def next(self, session: Session) -> list[pb.DispatcherMessage]:
         """Return nothing if the node or the cluster is too old for images."""
         sent, store = self._sent[session], self.term.store
-        if not sent.is_accepted or level_of(store) < SINCE:
+        if not sent.is_accepted or level_of(store) < LEVEL_0_3:
             return []
         orders = sent.next(store, self._volumes.sent.get(session), self._downloads.find)
         return [] if orders is None else [pb.DispatcherMessage(images=encode(orders))]

@@ -6,7 +6,7 @@ from itertools import islice
 
 from core.clock import SECOND
 from core.docker.image_cache import is_replaceable
-from core.docker.images import SINCE
+from core.levels import LEVEL_0_3
 from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
 from manager.images.cache import is_private
 from manager.state.store import View
@@ -24,7 +24,7 @@ _SLOWEST_RATE = 2_000_000
 
 
 def supports_images(node: Node | None) -> bool:
-    return node is not None and node.description is not None and node.description.level >= SINCE
+    return node is not None and node.description is not None and node.description.level >= LEVEL_0_3
 
 
 def is_up(node: Node | None) -> bool:

@@ -5,9 +5,8 @@ from dataclasses import replace
 from itertools import islice
 from weakref import WeakKeyDictionary
 
-from core import host_addresses
 from core.codec import decode
-from core.levels import LEVEL
+from core.levels import LEVEL, LEVEL_0_3
 from core.model import IngressAck, Node, PortError, PublishMode, Task, TaskState
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.nodes import MAX_TEXT
@@ -58,7 +57,7 @@ class PortFeed(Feed):
     def open(self, session: Session, registration: pb.Register) -> None:
         ports = self._sent[session] = NodePorts()
         ports.accepts_changes = registration.accepts_ingress_changes
-        ports.accepts_host_addresses = registration.description.level >= host_addresses.SINCE
+        ports.accepts_host_addresses = registration.description.level >= LEVEL_0_3
 
     def next(self, session: Session) -> list[pb.DispatcherMessage]:
         message = self._sent[session].next(self._table, self.term.store.tasks_of_node(session.node_id))

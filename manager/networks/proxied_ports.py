@@ -1,8 +1,9 @@
 """Checks the label with which a service requests the PROXY protocol."""
 
 from core.errors import FailedPrecondition, InvalidArgument
+from core.levels import LEVEL_UDP
 from core.model import Protocol, PublishMode, Service, ServiceSpec
-from core.settings.proxy_protocol import LABEL, SINCE, proxy_versions
+from core.settings.proxy_protocol import LABEL, proxy_versions
 from manager.state.store import View
 
 
@@ -35,7 +36,7 @@ def check_proxied_ports(view: View, spec: ServiceSpec, current: Service | None =
     outdated = [
         node.description.hostname or node.id
         for node in view.nodes()
-        if node.description is not None and node.description.level < SINCE
+        if node.description is not None and node.description.level < LEVEL_UDP
     ]
     if outdated:
         raise FailedPrecondition(

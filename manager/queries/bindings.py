@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 from typing import NamedTuple
 
+from core.levels import LEVEL_0_3
 from core.model import (
     Availability,
     LocalState,
@@ -19,7 +20,7 @@ from core.model import (
 )
 from core.settings import ready
 from core.settings.one_offs import ONE_OFF
-from core.settings.volumes import MOVE_ON_DRAIN, SINCE, Policy, Sharing, settings_of
+from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
 from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
 from manager.queries.nodes import must_leave
 from manager.queries.paths import is_only_place
@@ -56,12 +57,12 @@ def policy_of(view: View, labels: Mapping[str, str]) -> Policy:
 def can_bind(view: View, service: Service) -> bool:
     """Return whether the service may have bound volumes at all."""
     is_replicated = service.spec.mode in (ServiceMode.REPLICATED, ServiceMode.REPLICATED_JOB)
-    return is_replicated and has_named_volumes(service.spec.task) and level_of(view) >= SINCE
+    return is_replicated and has_named_volumes(service.spec.task) and level_of(view) >= LEVEL_0_3
 
 
 def bindings_of(view: View, service: Service, slot: int, spec: TaskSpec | None = None) -> list[Binding]:
     """Return the slot's bound volumes. `spec` defaults to the service's present spec."""
-    if not slot or level_of(view) < SINCE:
+    if not slot or level_of(view) < LEVEL_0_3:
         return []
     found = (_binding(view, service, slot, mounted) for mounted in mounted_by(service, slot, spec))
     return [binding for binding in found if binding is not None]

@@ -3,15 +3,12 @@
 from hashlib import sha256
 
 from core.ids import ID_LENGTH, base36
+from core.levels import LEVEL_0_3
 from core.model import Binding, Network, NetworkSpec, PublishMode, Service, Task, TaskSpec
-from core.settings.routes import SINCE as ROUTES_SINCE
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.queries.encryption import with_default_encryption
 from manager.state.store import Transaction, View
-
-NETWORKS_SINCE = 3
-"""The first feature level (core.levels) with networks."""
 
 
 def ingress_bindings(service: Service) -> set[Binding]:
@@ -37,7 +34,7 @@ def route_address(view: View, task: Task) -> str:
     if task.node_id:
         node = view.node(task.node_id)
         description = node.description if node is not None else None
-        if description is None or description.level < ROUTES_SINCE or "overlay" not in description.network_features:
+        if description is None or description.level < LEVEL_0_3 or "overlay" not in description.network_features:
             return ""
     for item in task.addresses:
         network = view.network(item.network_id)

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
+from core.levels import LEVEL_0_3
 from core.model import (
     HostPath,
     Mount,
@@ -19,16 +20,7 @@ from core.model import (
     TaskSpec,
 )
 from core.model.paths import is_lost, is_same
-from core.settings.paths import (
-    PATHS,
-    PREFIX,
-    SINCE,
-    PathOptions,
-    holds_data,
-    is_everywhere,
-    parse_options,
-    shared_targets,
-)
+from core.settings.paths import PATHS, PREFIX, PathOptions, holds_data, is_everywhere, parse_options, shared_targets
 from core.settings.socket_mounts import normal_path
 from manager.queries.sidecars import main_of
 from manager.state.store import Event, View
@@ -87,7 +79,7 @@ def uses_of(view: View, service: Service | None, spec: TaskSpec | None = None) -
     if service is None:
         return []
     spec = spec or service.spec.task
-    if not paths_in(spec) or level_of(view) < SINCE:
+    if not paths_in(spec) or level_of(view) < LEVEL_0_3:
         return []
     binds = (item for item in spec.container.mounts if item.type is MountType.BIND and not is_everywhere(item.source))
     found = ((mount, _use(view, service, mount)) for mount in binds)

@@ -6,6 +6,7 @@ from itertools import islice
 
 from core.clock import SECOND
 from core.ids import IdSource
+from core.levels import LEVEL_0_3
 from core.model import (
     Availability,
     Cluster,
@@ -27,7 +28,7 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
-from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, SINCE, is_router
+from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, is_router
 from core.settings.service import settings_of
 from manager.images.holders import copies_of
 from manager.orchestrator.update_status import is_under_way
@@ -95,7 +96,7 @@ class RouterKeeper:
 
     def _keep(self, tx: Transaction, now: int) -> int | None:
         service = router_service(tx)
-        if not (self._routed or validates_gateway(tx)) or level_of(tx) < SINCE:
+        if not (self._routed or validates_gateway(tx)) or level_of(tx) < LEVEL_0_3:
             if service is not None:
                 tx.change(service, changed_by=_CLUSTER)  # the Raft log entry of the deletion contains `changed_by`
                 tx.delete(Service, service.id)

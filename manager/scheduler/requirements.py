@@ -6,9 +6,8 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
-from core.docker.images import SINCE as IMAGES_SINCE
 from core.docker.images import images_of, is_cluster_image, without_tag
-from core.levels import FIRST
+from core.levels import FIRST, LEVEL_0_3, LEVEL_0_4
 from core.model import (
     Binding,
     GenericResource,
@@ -31,10 +30,8 @@ from core.model.tunnels import WIREGUARD
 from core.newer_values import level_needed
 from core.settings import one_offs
 from core.settings.engine_needs import engine_needs
-from core.settings.routes import SINCE as ROUTES_SINCE
 from core.settings.run_options import needed_features
 from core.settings.sidecars import NETWORK
-from core.settings.sidecars import SINCE as SIDECARS_SINCE
 from manager.queries.constraints import Constraint, parse_constraints
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.ingress_network import needs_route_address
@@ -142,7 +139,7 @@ def _with_cluster(wanted: Requirements, task: Task, view: View) -> Requirements:
         for platform in (image.spec.platforms if image is not None else ())
         for machine in _MACHINES.get(platform.architecture, (platform.architecture,))
     )
-    return wanted._replace(level=max(wanted.level, IMAGES_SINCE), image_platforms=platforms)
+    return wanted._replace(level=max(wanted.level, LEVEL_0_3), image_platforms=platforms)
 
 
 def current_requirements(task: Task, view: View) -> Requirements:
@@ -156,11 +153,11 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
     """Raises InvalidArgument for an invalid constraint. Stored tasks have valid constraints."""
     wanted = _of_spec(task, features)
     if one_offs.is_one_off(task):
-        return wanted._replace(level=max(wanted.level, one_offs.SINCE))
+        return wanted._replace(level=max(wanted.level, LEVEL_0_4))
     if task.main is None:
         return wanted
     networks = () if NETWORK in task.main.shares else wanted.network_features
-    return wanted._replace(level=max(wanted.level, SIDECARS_SINCE), network_features=networks, has_sidecars=True)
+    return wanted._replace(level=max(wanted.level, LEVEL_0_3), network_features=networks, has_sidecars=True)
 
 
 def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
@@ -178,7 +175,7 @@ def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
     ):
         if is_routed:
             return Requirements(
-                level=max(level, ROUTES_SINCE), network_features=(OVERLAY, *features.get(INGRESS, ())), is_routed=True
+                level=max(level, LEVEL_0_3), network_features=(OVERLAY, *features.get(INGRESS, ())), is_routed=True
             )
         return ANYTHING if level == FIRST else Requirements(level=level)
     reserved = (spec.resources.reservations if spec.resources else None) or _NOTHING
@@ -195,7 +192,7 @@ def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
         max_replicas=placement.max_replicas,
         service_id=task.service_id if placement.max_replicas else "",
         service_name=task.service_name if placement.max_replicas else "",
-        level=max(level, ROUTES_SINCE) if is_routed else level,
+        level=max(level, LEVEL_0_3) if is_routed else level,
         engine_needs=needs,
         engine_features=needed_features(options) if options else (),
         network_features=_network_features(task, features, is_routed),

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 from core.errors import PyswarmError
 from core.ids import new_id
-from core.levels import LEVEL
+from core.levels import LEVEL, LEVEL_NETWORKS
 from core.logs import logger
-from manager.queries.ingress_network import NETWORKS_SINCE, create_ingress_network
+from manager.queries.ingress_network import create_ingress_network
 from manager.state.replicator import Replicator
 from manager.state.store import Store, Transaction
 from manager.state.store.level import level_of
@@ -49,6 +49,6 @@ class LevelKeeper:
         if tx.cluster is not None and level > present:
             self._raft.levels.required = level  # from now on, no manager with a lower level can join
             tx.update(replace(tx.cluster, level=level))
-            if present < NETWORKS_SINCE <= level:
+            if present < LEVEL_NETWORKS <= level:
                 create_ingress_network(tx, new_id())
             log.info("all managers support a higher feature level; raising the cluster's level", feature_level=level)

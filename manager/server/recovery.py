@@ -13,6 +13,7 @@ from typing import BinaryIO
 from core.codec import encode
 from core.errors import FailedPrecondition
 from core.ids import new_id
+from core.levels import LEVEL_0_4
 from core.model import (
     Availability,
     BackupSnapshot,
@@ -150,7 +151,7 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     for release in tx.all(Release):  # the stack may have been deployed again since the backup
         if (expiry := release.expiry) is not None and release == newest_release(tx, release.stack):
             set_expiry(tx, release.stack, replace(expiry, at=now + expiry.ttl))
-    if level_of(tx) >= targets.SINCE:
+    if level_of(tx) >= LEVEL_0_4:
         cluster = replace(cluster, former_nodes=_labels_of_nodes(tx))
     for node in list(tx.nodes()):
         cluster = with_removed_node(cluster, node, now)

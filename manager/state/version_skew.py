@@ -4,9 +4,8 @@ from collections.abc import Collection, Iterable
 
 from google.protobuf.message import Message
 
-from core import host_addresses
 from core.errors import FailedPrecondition
-from core.levels import FIRST
+from core.levels import FIRST, LEVEL_0_3, LEVEL_NETWORKS, LEVEL_UDP
 from core.model import Binding, PortError, Protocol
 from core.newer_values import newer_than
 from core.settings import proxy_protocol, routes
@@ -15,7 +14,7 @@ from manager.state.store.level import TooNew, level_for, level_of
 from proto import control_pb2 as pb
 from raft import Member
 
-_SERVED_SINCE = {Protocol.UDP: 2, Protocol.SCTP: 3}
+_SERVED_SINCE = {Protocol.UDP: LEVEL_UDP, Protocol.SCTP: LEVEL_NETWORKS}
 """The first feature level (core.levels) of nodes that serve published ports of these protocols."""
 _TOO_OLD = "cannot be served by this node's version of pyswarm"
 
@@ -25,7 +24,7 @@ def unsupported_ports(level: int, published: Collection[Binding]) -> list[PortEr
     return [
         PortError(binding.port, f"port {binding} {_TOO_OLD}", binding.protocol, binding.host_ip)
         for binding in sorted(published)
-        if max(FIRST, level) < (host_addresses.SINCE if binding.host_ip else _SERVED_SINCE.get(binding.protocol, FIRST))
+        if max(FIRST, level) < (LEVEL_0_3 if binding.host_ip else _SERVED_SINCE.get(binding.protocol, FIRST))
     ]
 
 
@@ -67,7 +66,7 @@ def check_known(message: Message, level: int, leader: str) -> None:
 def _newer_value(message: Message, level: int) -> str:
     """Return the name of a value that `level` does not support, or an empty string."""
     if isinstance(message, pb.CreateServiceRequest | pb.DryRunServiceRequest | pb.UpdateServiceRequest):
-        needs_newer_leader = proxy_protocol.LABEL in message.spec.labels and level < proxy_protocol.SINCE
+        needs_newer_leader = proxy_protocol.LABEL in message.spec.labels and level < LEVEL_UDP
         if needs_newer_leader:
             return f"label {proxy_protocol.LABEL}"
         for route in routes.valid_routes(message.spec.labels):

@@ -6,9 +6,10 @@ from weakref import WeakKeyDictionary
 
 from core.codec import decode, encode
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3
 from core.model import Cluster, HostPath, Node, NodeVolumes, Task, Volume, VolumeOrders
 from core.settings.paths import MAX_PATHS
-from core.settings.volumes import HOMES, SINCE, is_name
+from core.settings.volumes import HOMES, is_name
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.queries.nodes import has_feature
 from manager.queries.paths import data_of
@@ -43,7 +44,7 @@ class VolumeFeed(Feed):
         """Return nothing if the node or the cluster is too old for volumes."""
         store = self.term.store
         node = store.node(session.node_id)
-        if node is None or not has_feature(node, HOMES) or level_of(store) < SINCE:
+        if node is None or not has_feature(node, HOMES) or level_of(store) < LEVEL_0_3:
             return []
         orders = orders_for(store, node.id)
         if orders == self.sent.get(session):

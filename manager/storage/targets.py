@@ -13,8 +13,6 @@ from manager.storage.volumes.commands import check_target_unused
 from manager.storage.volumes.problems import of_runs
 from manager.storage.volumes.runs import due_time, started
 
-SINCE = 6
-"""The first feature level (core.levels) with these runs."""
 CLUSTER_REPOSITORY = "_cluster"
 """No volume can have this name."""
 PARTS = 8

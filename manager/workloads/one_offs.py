@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_4
 from core.limits import MAX_SERVICE_NAME
 from core.model import (
     EndpointMode,
@@ -21,7 +22,7 @@ from core.model import (
 )
 from core.settings import paths
 from core.settings.labels import STACK
-from core.settings.one_offs import LEASE_SECONDS, OF_STACK, ONE_OFF, SINCE, TERMINAL
+from core.settings.one_offs import LEASE_SECONDS, OF_STACK, ONE_OFF, TERMINAL
 from core.settings.teams import stack_of
 from core.settings.volumes import Sharing, settings_of
 from manager.queries.bindings import present, tasks_using
@@ -103,12 +104,12 @@ def _node_with_data(view: View, spec: ServiceSpec) -> str:
 
 
 def _check_versions(view: View, job: ServiceSpec) -> None:
-    if level_of(view) < SINCE:
+    if level_of(view) < LEVEL_0_4:
         raise FailedPrecondition(
             "`stack run` needs a newer pyswarm on all managers: update them, or use `pyswarm exec`"
         )
     nodes = [node for node in view.nodes() if satisfies(node, job.task)]
-    if nodes and all(node.description is None or node.description.level < SINCE for node in nodes):
+    if nodes and all(node.description is None or node.description.level < LEVEL_0_4 for node in nodes):
         raise FailedPrecondition(
             f"the command must run on {' or '.join(sorted(map(hostname_of, nodes)))}, where pyswarm is too old for "
             "`stack run`: update it there, or use `pyswarm exec`"

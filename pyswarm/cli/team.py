@@ -7,6 +7,7 @@ from typing import cast
 
 import click
 
+from core.levels import LEVEL_0_4
 from core.settings.teams import RESOURCES
 from core.units import format_size
 from pyswarm.cli.output.printing import Listing, inspect_each, print_listing, print_text, print_warnings, remove_each
@@ -20,8 +21,6 @@ from pyswarm.common import api
 TEAMS = ApiPath[list[api.Team]]("/pyswarm/teams")
 _Given = tuple[list[str], ...] | int | None
 """The value of a flag."""
-_SINCE = 6
-"""A feature level (core.levels)."""
 _LISTS = {
     "stacks": ("Stacks", "Its stacks, like shop,shop-pr-* (default: the team's name)"),
     "domains": ("Domains", "Host names for its routes, like shop.example.com,*.shop.example.com"),
@@ -78,7 +77,7 @@ def _add_flags(target: click.Command, is_update: bool) -> None:
 @click.argument("name")
 @click.pass_obj
 def create(client: Client, /, name: str, **given: _Given) -> None:
-    client.require_level(_SINCE, "teams")
+    client.require_level(LEVEL_0_4, "teams")
     spec = _changed(cast("api.TeamSpec", {"Name": name, "Quota": {}, "Limits": {}}), given)
     client.post(f"{TEAMS}/create", spec)
     _report(client, spec, {}, [])
@@ -136,7 +135,7 @@ def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]]
 
 
 def _details(client: Client, name: str) -> api.TeamDetails:
-    client.require_level(_SINCE, "teams")
+    client.require_level(LEVEL_0_4, "teams")
     usage = client.get(ApiPath[api.TeamUsage](f"{path_to(TEAMS, name)}/usage"))
     return {**client.get(ApiPath[api.Team](path_to(TEAMS, name))), **usage}
 
@@ -162,7 +161,7 @@ def _row(found: api.TeamDetails) -> Row:
 @options.listing_flags
 @click.pass_obj
 def list_teams(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    client.require_level(_SINCE, "teams")
+    client.require_level(LEVEL_0_4, "teams")
     names = sorted(item["Spec"]["Name"] for item in client.get(TEAMS, {"filters": options.filters_of(filters)}))
     print_listing(_LISTING, [_row(_details(client, name)) for name in names], template, quiet)
 
@@ -192,5 +191,5 @@ def _pretty(found: api.TeamDetails) -> Iterator[str]:
 @_names_argument
 @click.pass_obj
 def remove(client: Client, names: tuple[str, ...]) -> None:
-    client.require_level(_SINCE, "teams")
+    client.require_level(LEVEL_0_4, "teams")
     remove_each(client, TEAMS, names)

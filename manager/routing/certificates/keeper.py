@@ -6,10 +6,11 @@ from dataclasses import replace
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument
 from core.ids import IdSource
+from core.levels import LEVEL_0_3
 from core.model import Certificate, CertificateSpec, Gateway, Router, Secret, Service
 from core.model.certificates import ACME, INTERNAL, OWN, ROOT
 from core.settings.acme import directory_of
-from core.settings.routes import SECRET, SINCE, is_internal
+from core.settings.routes import SECRET, is_internal
 from core.settings.service import settings_of
 from manager.routing.certificates.choice import name_for
 from manager.routing.certificates.own import Mismatch
@@ -62,7 +63,7 @@ class CertificateKeeper:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(tx, event)
-        if level_of(tx) < SINCE:
+        if level_of(tx) < LEVEL_0_3:
             return None
         self._names.extend(self._expiries.take_due(now))
         budget = 0 if now < self._paused_until <= now + MILLISECOND else _TURN_BUDGET

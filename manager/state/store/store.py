@@ -5,10 +5,9 @@ from dataclasses import replace
 from functools import lru_cache
 
 from core.errors import FailedPrecondition
-from core.levels import LEVEL
+from core.levels import LEVEL, LEVEL_0_3
 from core.model import Cluster, Meta, Node, Service, StoreObject
 from core.settings.sidecars import SIDECAR_OF
-from core.settings.sidecars import SINCE as SIDECARS_SINCE
 from manager.state.store.entry import decode_entry, with_omitted_data
 from manager.state.store.events import Commit, Event, EventKind
 from manager.state.store.fast_replace import changed
@@ -122,7 +121,7 @@ class Store(View):
         ):
             return False
         is_member = SIDECAR_OF in item.spec.labels or self.find(Service, "main", item.spec.name.lower())
-        if not is_member or level_of(self) < SIDECARS_SINCE:
+        if not is_member or level_of(self) < LEVEL_0_3:
             return False
         former = changed(item, meta=before.meta, update_status=before.update_status, spec_version=before.spec_version)
         return former == before

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.ids import IdSource
+from core.levels import LEVEL_0_4
 from core.model import BackupCheck, Node, NodeState, Role, Volume, VolumeJobKind
 from core.settings.volumes import BACKUP_CHECKS, RESTIC, settings_of
 from manager.queries.nodes import has_feature, hostname_of
@@ -13,8 +14,6 @@ from manager.storage.volumes.homes import is_checked
 from manager.storage.volumes.runs import FIRST_RETRY, why_no_target
 from manager.storage.volumes.transfers import status_of, why_unsuitable
 
-SINCE = 6
-"""The first feature level (core.levels) with checks."""
 MOST_READERS = 3
 """A check fails when so many nodes could not read the backup."""
 _LONGEST_RETRY = 3600 * SECOND
@@ -22,7 +21,7 @@ _LONGEST_RETRY = 3600 * SECOND
 
 def with_check(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
     """Return the volume after the next step of the check of its newest backup, and when (ns) the next one is due."""
-    if not volume.snapshots or volume.removed or level_of(view) < SINCE:
+    if not volume.snapshots or volume.removed or level_of(view) < LEVEL_0_4:
         return replace(volume, backup_check=BackupCheck()), None
     check, newest = volume.backup_check, volume.snapshots[-1].at
     if check.run_id:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.ids import IdSource
+from core.levels import LEVEL_0_3
 from core.model import (
     Cluster,
     LocalState,
@@ -15,7 +16,6 @@ from core.model import (
     VolumeClaim,
     VolumeJobKind,
 )
-from core.settings.volumes import SINCE
 from manager.orchestrator.restart import move_if_needed
 from manager.queries.bindings import (
     Binding,
@@ -62,7 +62,7 @@ class VolumeKeeper:
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
-        if level_of(tx) < SINCE:
+        if level_of(tx) < LEVEL_0_3:
             return None
         for event in events:
             if not isinstance(event.object, Task) or event.object.spec.container.mounts:

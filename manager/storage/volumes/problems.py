@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from core.docker.project_files import CONTENT_LABEL
+from core.levels import LEVEL_0_3
 from core.model import (
     CopyKind,
     Node,
@@ -17,7 +18,7 @@ from core.model import (
     Volume,
     VolumeRuns,
 )
-from core.settings.volumes import SHARING, SINCE, Policy, own_labels, settings_of
+from core.settings.volumes import SHARING, Policy, own_labels, settings_of
 from core.units import format_size
 from manager.queries.bindings import (
     bindings_of,
@@ -140,7 +141,7 @@ def of_service(view: View, service: Service, now: int) -> list[str]:
 
 
 def of_tasks(view: View, service: Service, live: Iterable[Task], now: int) -> list[Problem]:
-    if not has_named_volumes(service.spec.task) or level_of(view) < SINCE:
+    if not has_named_volumes(service.spec.task) or level_of(view) < LEVEL_0_3:
         return []
     found: dict[str, Problem] = {}
     for task in sorted(live, key=lambda task: (task.slot, task.id)):
@@ -227,7 +228,7 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
     service = _as_service(view, spec)
     if not has_named_volumes(spec.task):
         return []
-    if level_of(view) < SINCE:
+    if level_of(view) < LEVEL_0_3:
         return ["volumes do not stay with their tasks until all managers have this version of pyswarm"]
     found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
     if starts_first(view, service) and (names := exclusive_volumes(view, service)):

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3
 from core.limits import MAX_REPLICAS
 from core.model import Service, ServiceMode, ServiceSpec
-from core.settings.autoscale import FAMILY, LABEL, MEMORY_WARNING, SINCE, Autoscale, Metric
+from core.settings.autoscale import FAMILY, LABEL, MEMORY_WARNING, Autoscale, Metric
 from core.settings.routes import route_fields
 from core.settings.service import settings_of
 from core.settings.sidecars import SIDECAR_OF
@@ -28,8 +29,8 @@ def check_autoscale(view: View, spec: ServiceSpec, service: Service | None) -> N
         return
     if reason := _obstacle(spec, settings) or _bound_volume(view, spec, settings, service):
         raise InvalidArgument(f"service {spec.name} cannot be autoscaled, because {reason}")
-    if level_of(view) < SINCE:
-        raise TooNew(f"label {LABEL}", SINCE)
+    if level_of(view) < LEVEL_0_3:
+        raise TooNew(f"label {LABEL}", LEVEL_0_3)
 
 
 def autoscale_warnings(spec: ServiceSpec, before: Service | None, after: Service) -> Iterator[str]:

@@ -5,9 +5,10 @@ from dataclasses import dataclass, replace
 from statistics import fmean
 
 from core.clock import SECOND
+from core.levels import LEVEL_0_3
 from core.model import AutoscaleStep, NodeState, Service, Task, TaskState
 from core.model.autoscale import AutoscaleStatus, Load
-from core.settings.autoscale import READY_AFTER, SINCE, Autoscale, Hold, Metric
+from core.settings.autoscale import READY_AFTER, Autoscale, Hold, Metric
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.tasks import is_live, is_running, replicas_of
@@ -68,7 +69,7 @@ class Autoscaler:
     def _process(self, tx: Transaction, service_id: str, now: int) -> int:
         """Decide about one service. Return the number of its live tasks."""
         service = tx.service(service_id)
-        settings = settings_of(service.spec).autoscale if service is not None and level_of(tx) >= SINCE else None
+        settings = settings_of(service.spec).autoscale if service is not None and level_of(tx) >= LEVEL_0_3 else None
         if service is None or settings is None:
             self._memories.pop(service_id, None)
             self._readings.statuses.pop(service_id, None)

@@ -5,8 +5,9 @@ from collections.abc import Sequence
 import click
 
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_4
 from core.model import TeamSpec
-from core.settings.teams import SINCE, Access, owns, parse_grant, stack_of
+from core.settings.teams import Access, owns, parse_grant, stack_of
 from pyswarm.cli.access.gateway import GATEWAY
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_text
 from pyswarm.cli.output.template import Row
@@ -73,7 +74,7 @@ def add(
     claims: tuple[str, ...],
     no_invitation: bool,
 ) -> None:
-    client.require_level(SINCE, "users")
+    client.require_level(LEVEL_0_4, "users")
     link = client.get(GATEWAY)["Link"]
     client.post(
         f"{USERS}/create", {"Name": name, "Grants": grants, "Email": email, "Issuer": issuer, "Claims": mapping(claims)}
@@ -161,7 +162,7 @@ def update(
 @listing_flags
 @click.pass_obj
 def list_users(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    client.require_level(SINCE, "users")
+    client.require_level(LEVEL_0_4, "users")
     found = sorted(
         client.get(USERS, {"filters": filters_of(filters)}), key=lambda item: natural_sort_key(item["Spec"]["Name"])
     )

@@ -10,9 +10,10 @@ from pathlib import Path
 import click
 
 from core.docker.image_cache import is_replaceable
-from core.docker.images import SINCE, engine_name
+from core.docker.images import engine_name
 from core.errors import WRONG_PASSPHRASE
 from core.files import sync_folder
+from core.levels import LEVEL_0_3
 from core.settings.volumes import parse_backup
 from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
@@ -115,7 +116,7 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
 
 def _own_images(client: Client) -> list[api.Image]:
     """Return the images that only users can replace."""
-    images = client.get(ApiPath[list[api.Image]]("/pyswarm/images")) if client.feature_level() >= SINCE else ()
+    images = client.get(ApiPath[list[api.Image]]("/pyswarm/images")) if client.feature_level() >= LEVEL_0_3 else ()
     return [image for image in images if not is_replaceable(image["Labels"])]
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from core.errors import InvalidArgument, OldClusterAnswers
+from core.levels import LEVEL_0_4
 from core.settings import backup_credentials
 from core.units import format_size
 from core.words import pluralize, shortened
@@ -28,8 +29,6 @@ from pyswarm.client.ssh.address import parse_address
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
-_SINCE = 6
-"""A feature level (core.levels)."""
 _LONGEST_LIST = 300
 _LARGEST_FILE = 1 << 20
 
@@ -128,7 +127,7 @@ def _read_credentials(source: str, yes: bool) -> str:
 
 def _start(client: Client, request: dict[str, object], yes: bool) -> list[str]:
     """Show the plan, and start the cluster. Return the names of the volumes that it restores."""
-    client.require_level(_SINCE, "`pyswarm recover`")
+    client.require_level(LEVEL_0_4, "`pyswarm recover`")
     plan = client.post(ApiPath[api.RecoveryPlan]("/pyswarm/recovery/plan"), request)
     print_text("\n".join(_described(plan, not request["WithoutVolumes"], time.time())))
     if plan["Answering"] and not request["Trial"]:

@@ -14,9 +14,10 @@ from click.core import ParameterSource
 from core.docker import engine_swarm
 from core.errors import PyswarmError
 from core.executors import executor_of
+from core.levels import LEVEL_0_3, LEVEL_0_4
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
-from core.settings import log_limit, releases
+from core.settings import releases
 from core.settings.volumes import Policy
 from pyswarm.cli.cluster.options import (
     advertise_option,
@@ -164,13 +165,11 @@ def _setting_options(function: F) -> F:
 
 def _with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagValue]) -> api.ClusterSpec:
     """Write the settings that are not None into `spec`, and return it."""
-    if (
-        given["release_policy"] == releases.SAFE or given["release_history"]
-    ) and client.feature_level() < releases.SINCE:
+    if (given["release_policy"] == releases.SAFE or given["release_history"]) and client.feature_level() < LEVEL_0_4:
         raise click.ClickException("the daemon has no releases: update pyswarm, and restart the daemon")
     for name in ("log_limit", "backup", "backup_check"):
         if given[name] is not None:
-            client.require_level(log_limit.SINCE, f"--{name.replace('_', '-')}")
+            client.require_level(LEVEL_0_4, f"--{name.replace('_', '-')}")
     for name, _, section, field, _ in _SETTINGS:
         if given[name] is not None:
             put_at(spec, [section, field] if section else [field], given[name])
@@ -256,7 +255,7 @@ def init(
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
     client: Client = ctx.obj
     ensure_daemon(client, executor)
-    if encrypt_networks and client.feature_level() < tunnels.SINCE:
+    if encrypt_networks and client.feature_level() < LEVEL_0_3:
         raise click.ClickException("the daemon cannot encrypt networks: update pyswarm, and restart the daemon")
     if not client.is_remote:
         warn_about_machine(client, data_path_port)

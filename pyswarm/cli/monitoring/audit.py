@@ -5,6 +5,7 @@ from typing import cast
 
 import click
 
+from core.levels import LEVEL_0_4
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
@@ -13,8 +14,6 @@ from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import fail_if
 from pyswarm.common import api
 
-_SINCE = 6
-"""A feature level (core.levels)."""
 _COLUMNS = ("Time", "User", "TokenID", "Address", "Action", "Object", "Result", "Fields")
 _LISTING = Listing({name: name.upper() for name in _COLUMNS}, raw={})
 
@@ -29,7 +28,7 @@ _LISTING = Listing({name: name.upper() for name in _COLUMNS}, raw={})
 @click.option("--format", "template", default="", help="'table', 'json' or a Go template.")
 @click.pass_obj
 def audit(client: Client, since: str, until: str, user: str, stack: str, name: str, tail: int, template: str) -> None:
-    client.require_level(_SINCE, "the audit trail")
+    client.require_level(LEVEL_0_4, "the audit trail")
     times = {"since": parse_moment("since", since, time.time()), "until": parse_moment("until", until, time.time())}
     query = {**times, "user": user, "stack": stack, "object": name, "tail": str(tail)}
     trail = client.get(ApiPath[api.AuditTrail]("/pyswarm/audit"), query)

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 import click
 
+from core.levels import LEVEL_0_4
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import command
@@ -15,8 +16,6 @@ from pyswarm.client.texts.findings import ERROR, NOTE, RISKS, WARNING, by_nodes,
 from pyswarm.common import api
 
 _FINDINGS = ApiPath[list[api.Finding]]("/pyswarm/findings")
-_STATUS_SINCE = 6
-"""A feature level (core.levels)."""
 _HAS_WARNINGS, _HAS_ERRORS = 2, 3
 """Exit codes. 1 means that the cluster could not be asked."""
 
@@ -56,7 +55,7 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
 @explain_format_option
 @click.pass_obj
 def status(client: Client, strict: bool, shown_as: str) -> None:
-    client.require_level(_STATUS_SINCE, "`pyswarm status`")
+    client.require_level(LEVEL_0_4, "`pyswarm status`")
     found = client.get(_FINDINGS, {"filters": {"severity": [ERROR, WARNING]}})
     risks = client.get(ApiPath[list[api.Finding]](RISKS))
     if shown_as == "json":

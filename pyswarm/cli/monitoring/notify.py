@@ -5,6 +5,7 @@ import time
 
 import click
 
+from core.levels import LEVEL_0_4
 from pyswarm.cli.output.printing import Listing, print_listing, print_text, remove_each
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command, for_each
@@ -17,8 +18,6 @@ from pyswarm.client.inputs.files import read_line
 from pyswarm.common import api
 
 NOTIFIERS = ApiPath[list[api.Notifier]]("/pyswarm/notifiers")
-_SINCE = 6
-"""A feature level (core.levels)."""
 _LISTING = Listing(
     {"Name": "NAME", "Kind": "KIND", "Problems": "OPEN PROBLEMS", "Queued": "QUEUED", "Status": "STATUS"},
     raw={"name": "Name", "kind": "Kind", "status": "Status"},
@@ -55,7 +54,7 @@ _names_argument = click.argument(
 @click.option("--heartbeat", is_flag=True, help="Request this https:// URL each minute, instead of sending messages.")
 @click.pass_obj
 def add(client: Client, name: str, url: str, heartbeat: bool) -> None:
-    client.require_level(_SINCE, "messages")
+    client.require_level(LEVEL_0_4, "messages")
     if url == "-" and sys.stdin.isatty():
         url = click.prompt("URL", hide_input=True, err=True)
     elif url == "-":
@@ -69,7 +68,7 @@ def add(client: Client, name: str, url: str, heartbeat: bool) -> None:
 @listing_flags
 @click.pass_obj
 def list_notifiers(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    client.require_level(_SINCE, "messages")
+    client.require_level(LEVEL_0_4, "messages")
     found = client.get(NOTIFIERS, {"filters": filters_of(filters)})
     rows = [_row(item) for item in sorted(found, key=lambda item: natural_sort_key(item["Spec"]["Name"]))]
     print_listing(_LISTING, rows, template, quiet)
@@ -98,7 +97,7 @@ def try_out(client: Client, names: tuple[str, ...]) -> None:
         client.post(f"{path_to(NOTIFIERS, name)}/test")
         print_text(f"{name} has accepted the test.")
 
-    client.require_level(_SINCE, "messages")
+    client.require_level(LEVEL_0_4, "messages")
     fail_if(for_each(names, send))
 
 
@@ -106,5 +105,5 @@ def try_out(client: Client, names: tuple[str, ...]) -> None:
 @_names_argument
 @click.pass_obj
 def remove(client: Client, names: tuple[str, ...]) -> None:
-    client.require_level(_SINCE, "messages")
+    client.require_level(LEVEL_0_4, "messages")
     remove_each(client, NOTIFIERS, names)

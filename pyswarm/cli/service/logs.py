@@ -10,6 +10,7 @@ from operator import itemgetter
 import click
 
 from core.docker.log_frames import STDERR, SYSTEM, FrameParser
+from core.levels import LEVEL_0_4
 from core.text import printable
 from pyswarm.cli.output.task_list import Names
 from pyswarm.cli.parsing.commands import F, FlagValue, command
@@ -22,9 +23,6 @@ from pyswarm.client.log_lines import Details, split
 from pyswarm.client.lookups import no_such_service
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
-
-_GREP_SINCE = 6
-"""A feature level (core.levels)."""
 
 
 def log_flags(command: F) -> F:
@@ -93,7 +91,7 @@ def print_logs(
         "details": given["details"] or not given["raw"],
     }
     if given["grep"]:
-        client.require_level(_GREP_SINCE, "--grep")
+        client.require_level(LEVEL_0_4, "--grep")
         options["grep"] = "\n".join(given["grep"])
     prefix = _Prefix(client, len(str(slots)), given)
     frames = FrameParser()

@@ -2,7 +2,7 @@
 
 import click
 
-from core.settings.routes import SINCE
+from core.levels import LEVEL_0_3
 from pyswarm.cli.output.printing import remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
@@ -77,7 +77,7 @@ def _scale(client: Client, name: str, count: str) -> api.Service:
 @click.pass_obj
 def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
     current = client.get(path_to("/services", service), {"insertDefaults": False})
-    if client.feature_level() < SINCE:
+    if client.feature_level() < LEVEL_0_3:
         raise click.ClickException(
             f"the daemon at {client.host} runs a version of pyswarm without canaries: update and restart the daemon"
         )

@@ -8,8 +8,8 @@ from itertools import chain
 import click
 
 from core.errors import FailedPrecondition, NotFound, PyswarmError
+from core.levels import LEVEL_0_4
 from core.settings.labels import STACK
-from core.settings.one_offs import SINCE
 from pyswarm.cli.output.hints import with_hint_flags
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
@@ -51,7 +51,7 @@ _READS_FILES = ("build", "no_cache", "pull", "files", "profiles", "env_files", "
 @click.pass_obj
 def run(client: Client, /, service: str, arguments: tuple[str, ...], **given: FlagValue) -> int:
     try:
-        if client.feature_level() < SINCE:
+        if client.feature_level() < LEVEL_0_4:
             raise FailedPrecondition(
                 f"the daemon at {client.host} is too old for `stack run`: update pyswarm, or use `pyswarm exec`"
             )

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from core.settings.releases import NO_LIMIT, SAFE, SINCE, SWARM
+from core.levels import LEVEL_0_4
+from core.settings.releases import NO_LIMIT, SAFE, SWARM
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
@@ -40,7 +41,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
             raise  # a worker responds with the same status as a manager without a leader
         cluster = across_restarts(lambda: client.get("/swarm"), NOTHING_CHANGED, reporter.warn)
     policy = options.policy or cluster["Spec"].get("ReleasePolicy", SWARM)
-    options = options._replace(policy=policy, has_releases=cluster.get("FeatureLevel", 0) >= SINCE)
+    options = options._replace(policy=policy, has_releases=cluster.get("FeatureLevel", 0) >= LEVEL_0_4)
     if policy == SAFE:
         require_releases(options, "the release policy safe")
     if options.ttl:

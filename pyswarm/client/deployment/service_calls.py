@@ -3,8 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from core.errors import FailedPrecondition
-from core.host_addresses import SINCE
-from core.levels import COMPLETE_SPEC_HEADER
+from core.levels import COMPLETE_SPEC_HEADER, LEVEL_0_3
 from core.settings import routes
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.reporter import Reporter
@@ -12,11 +11,11 @@ from pyswarm.client.inputs.families import WORKLOADS
 from pyswarm.common import api
 
 _NEWER_FIELDS = {
-    "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
-    "TaskTemplate.ContainerSpec.Mounts.Files": 5,
-    "TaskTemplate.ContainerSpec.Mounts.ProjectPath": 5,
-    "TaskTemplate.ContainerSpec.RunOptions": 5,
-    "TaskTemplate.Networks.IPv4Address": 5,
+    "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": LEVEL_0_3,
+    "TaskTemplate.ContainerSpec.Mounts.Files": LEVEL_0_3,
+    "TaskTemplate.ContainerSpec.Mounts.ProjectPath": LEVEL_0_3,
+    "TaskTemplate.ContainerSpec.RunOptions": LEVEL_0_3,
+    "TaskTemplate.Networks.IPv4Address": LEVEL_0_3,
 }
 """The first feature level (core.levels) whose daemons know each field. Earlier daemons would ignore it."""
 
@@ -24,7 +23,7 @@ _NEWER_FIELDS = {
 def check_known_fields(client: Client, spec: api.ServiceSpec) -> None:
     """Raise FailedPrecondition if the daemon would ignore a field of the spec."""
     addresses = _values(spec, ("EndpointSpec", "Ports", "HostIP"))
-    if addresses and client.feature_level() < SINCE:
+    if addresses and client.feature_level() < LEVEL_0_3:
         raise FailedPrecondition(
             f"service {spec['Name']} has a port on {addresses[0]}, but the daemon at {client.host} runs a version of "
             "pyswarm that would open it on all addresses: update and restart the daemon"

@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from pathlib import Path
 
-from core.docker.images import SINCE
 from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_3, LEVEL_0_4
 from core.units import format_size
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.progress.report import Line
@@ -15,7 +15,6 @@ from pyswarm.common.builds.push_endpoint import StoredSize
 
 IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
 BLOBS = "/pyswarm/blobs"
-_SIZES_SINCE = 6
 _CHUNK = 1 << 20
 _SAMPLE = 1 << 16
 """If so many bytes at the start of a blob do not shrink, the blob is sent without compression."""
@@ -27,7 +26,7 @@ Progress = Callable[[Sequence[Line]], None]
 
 def check_daemon(client: Client) -> None:
     """Raise FailedPrecondition if the daemon is too old to store images."""
-    if client.feature_level() < SINCE:
+    if client.feature_level() < LEVEL_0_3:
         raise FailedPrecondition(
             f"the daemon at {client.host} runs a version of pyswarm that cannot store images or files: update and "
             "restart the daemon"
@@ -55,7 +54,7 @@ def store_image(
 
 def stored_sizes(client: Client) -> StoredSize | None:
     """Return a function that asks the daemon for a blob's size; None if the daemon is too old for that."""
-    if client.feature_level() < _SIZES_SINCE:
+    if client.feature_level() < LEVEL_0_4:
         return None
     return lambda digest: client.post(ApiPath[api.MissingBlobs](f"{BLOBS}/missing"), {"Digests": [digest]})[
         "Sizes"

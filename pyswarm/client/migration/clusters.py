@@ -3,6 +3,7 @@
 from typing import NamedTuple, TypeVar
 
 from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_4
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.errors import CannotConnect
 from pyswarm.client.lookups import name_of
@@ -10,8 +11,6 @@ from pyswarm.client.migration.state import ClusterState, State, labels_of
 from pyswarm.client.unix_http import UnixConnection
 from pyswarm.common import api
 
-SINCE = 6
-"""The first feature level (core.levels) whose daemons show how far the nodes have taken over Swarm's ports."""
 Item = TypeVar("Item", api.Service, api.Secret, api.Network)
 READER_LABEL = "pyswarm.secret-reader"
 """Marks the service in Swarm through which secrets are read. It is no part of the state."""
@@ -57,7 +56,7 @@ def connect(client: Client, engine: str) -> Clusters:
         )
     if not engine.startswith("unix:///"):
         raise FailedPrecondition(f"cannot use the engine {engine!r}: write it like unix:///var/run/docker.sock")
-    if client.feature_level() < SINCE:
+    if client.feature_level() < LEVEL_0_4:
         raise FailedPrecondition(f"the daemon at {client.host} is too old for this command: update and restart it")
     return Clusters(EngineClient(engine), client)
 

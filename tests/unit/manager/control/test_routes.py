@@ -6,6 +6,7 @@ import pytest
 
 from core.codec import encode
 from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
+from core.levels import LEVEL_0_3
 from core.model import EndpointSpec, PortConfig, Role, Service, ServiceMode
 from core.model.routes import Route
 from core.settings import routes
@@ -157,9 +158,9 @@ async def test_cluster_with_an_old_manager_has_no_routes(world: ControlWorld) ->
 
 def test_route_is_not_forwarded_to_an_old_leader() -> None:
     request = pb.CreateServiceRequest(spec=encode(make_spec("web", labels=labels("", SHOP))))
-    check_known(request, routes.SINCE, "m1")
+    check_known(request, LEVEL_0_3, "m1")
     with pytest.raises(FailedPrecondition, match="a route cannot be stored: the leader, m1"):
-        check_known(request, routes.SINCE - 1, "m1")
+        check_known(request, LEVEL_0_3 - 1, "m1")
 
 
 @pytest.mark.parametrize(

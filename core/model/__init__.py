@@ -1,8 +1,12 @@
-"""The data model, as frozen dataclasses. The module `spec` has the requested state, `status` the observed state, and
-`objects` the stored objects."""
+"""The data model, as frozen dataclasses.
+
+The module `spec` has the requested state, and `status` the observed state. Each kind of stored object is in the module
+of its subject, and `objects` lists them all. Their times are nanoseconds since the epoch; 0 means none.
+"""
 
 from core.model.autoscale import AutoscaleStep
-from core.model.certificates import CertificateSpec, PendingOrder
+from core.model.certificates import Certificate, CertificateSpec, PendingOrder
+from core.model.cluster import Cluster, RootCA, RootRotation
 from core.model.container import (
     BindOptions,
     ConfigReference,
@@ -24,6 +28,7 @@ from core.model.explanation import Explanation, NodeVerdict, Objection
 from core.model.images import (
     Blob,
     CachedImage,
+    Image,
     ImageHolder,
     ImageOrder,
     ImageOrders,
@@ -43,7 +48,10 @@ from core.model.ingress import (
     PublishedPorts,
 )
 from core.model.logs import LogLine, LogOptions
+from core.model.meta import Meta
 from core.model.network import (
+    AttachedContainer,
+    Network,
     NetworkAck,
     NetworkAddress,
     NetworkChange,
@@ -56,59 +64,35 @@ from core.model.network import (
     NetworkUpdate,
     Subnet,
 )
-from core.model.notifiers import Alert, Notification, NotifierSpec
-from core.model.objects import (
-    AttachedContainer,
-    BackupTarget,
-    Certificate,
-    Cluster,
-    Config,
-    Endpoint,
-    FailureStreak,
-    Gateway,
-    HostPath,
-    Image,
-    MainTask,
-    Meta,
-    Network,
-    Node,
-    Notifier,
-    Peers,
-    Rebalance,
-    Release,
-    ReleaseResult,
-    RootCA,
-    RootRotation,
-    Router,
-    Secret,
-    Service,
-    StoreObject,
-    Task,
-    Team,
-    User,
-    Volume,
-)
-from core.model.paths import HostPathSpec, PathKind, PathOrder, PathState
+from core.model.node import Node
+from core.model.notifiers import Alert, Notification, Notifier, NotifierSpec
+from core.model.objects import StoreObject
+from core.model.paths import HostPath, HostPathSpec, PathKind, PathOrder, PathState
 from core.model.releases import (
     Expiry,
+    Release,
     ReleaseCause,
     ReleasedObject,
     ReleasedService,
     ReleaseMark,
     ReleaseOptions,
     ReleaseRequest,
+    ReleaseResult,
     ReleaseSpecs,
     WantedService,
 )
-from core.model.router_settings import AcmeAccount, AcmeSettings, RouterSpec
+from core.model.router_settings import AcmeAccount, AcmeSettings, Router, RouterSpec
 from core.model.run_options import Hook, RunOptions
 from core.model.secrets_and_configs import (
+    Config,
     Reference,
+    Secret,
     SecretOrConfig,
     SecretOrConfigKey,
     SecretOrConfigKind,
     SecretOrConfigSpec,
 )
+from core.model.service import Endpoint, Rebalance, Service
 from core.model.spec import (
     Binding,
     ClusterSpec,
@@ -161,10 +145,12 @@ from core.model.status import (
     TaskStatus,
     UpdateStatus,
 )
-from core.model.teams import GatewaySpec, Quota, TaskLimits, TeamSpec, Token, TokenChange, UserSpec
+from core.model.task import FailureStreak, MainTask, Peers, Task
+from core.model.teams import Gateway, GatewaySpec, Quota, TaskLimits, Team, TeamSpec, Token, TokenChange, User, UserSpec
 from core.model.volumes import (
     BackupCheck,
     BackupSnapshot,
+    BackupTarget,
     BackupTargetSpec,
     CopyKind,
     DataLeft,
@@ -172,6 +158,7 @@ from core.model.volumes import (
     LocalVolume,
     NodeVolumes,
     TransferStep,
+    Volume,
     VolumeAction,
     VolumeClaim,
     VolumeCommand,

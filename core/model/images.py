@@ -7,6 +7,7 @@ epoch; sizes are bytes. docs/reference/images.md describes the behaviour.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from core.model.meta import Meta
 from core.model.spec import Platform
 
 # Stored by the managers
@@ -49,6 +50,22 @@ class ImageHolder:
     """Whether the node has reported that it has all blobs."""
     error: str = ""
     """Why the node cannot complete its copy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """One build of an image that the cluster stores. The name and the digest together are unique."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: ImageSpec = field(default_factory=ImageSpec)
+    tags: tuple[str, ...] = ()
+    """A tag belongs to at most one image of a name."""
+    pushed_at: int = 0
+    """When a user last pushed this image."""
+    holders: tuple[ImageHolder, ...] = ()
+    key: bytes = field(default=b"", repr=False)
+    """Signs the tickets with which nodes fetch the blobs."""
 
 
 # Sent to nodes

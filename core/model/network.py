@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from hashlib import sha256
 
+from core.model.meta import Meta
 from core.model.tunnels import Tunnel, TunnelReport
 
 ENCRYPTED = "encrypted"
@@ -68,6 +69,45 @@ class NetworkAddress:
     network_id: str = ""
     address: str = ""
     """With the prefix length, like 10.0.1.5/24."""
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: NetworkSpec = field(default_factory=NetworkSpec)
+    vni: int = 0
+    """0 until the allocator has assigned it."""
+    subnets: tuple[Subnet, ...] = ()
+    error: str = ""
+    """Why the allocator cannot assign a subnet."""
+    removed: bool = False
+    """Whether a user has removed the network. The object is deleted after the network's last task has ended."""
+
+
+@dataclass(frozen=True, slots=True)
+class AttachedContainer:
+    """A container that belongs to no service, but is in networks of the cluster."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    node_id: str = ""
+    container_id: str = ""
+    """Empty until the engine has created the container."""
+    name: str = ""
+    stopped: bool = False
+    """A stopped container keeps its addresses, but its names do not resolve."""
+    networks: tuple[NetworkReference, ...] = ()
+    requested: tuple[NetworkAddress, ...] = ()
+    """The addresses that the user has chosen."""
+    addresses: tuple[NetworkAddress, ...] = ()
+    """Reserved until the container is removed."""
+    error: str = ""
+    """Why the allocator cannot assign the addresses."""
+
+    @property
+    def network_ids(self) -> frozenset[str]:
+        return frozenset(reference.network_id for reference in self.networks)
 
 
 @dataclass(frozen=True, slots=True)

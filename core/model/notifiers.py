@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from core.model.meta import Meta
+
 
 @dataclass(frozen=True, slots=True)
 class NotifierSpec:
@@ -31,3 +33,21 @@ class Notification:
     body: str = ""
     is_end: bool = False
     """Whether this is an all-clear."""
+
+
+@dataclass(frozen=True, slots=True)
+class Notifier:
+    """A receiver of messages. `alerts` and `queue` change together, so a new leader continues where the last ended."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: NotifierSpec = field(default_factory=NotifierSpec)
+    alerts: tuple[Alert, ...] = ()
+    queue: tuple[Notification, ...] = ()
+    """The messages that the receiver has not accepted yet, oldest first."""
+    dropped: int = 0
+    """The number of messages before the first of `queue` that were dropped because it was full."""
+    error: str = ""
+    """Why the latest attempt has failed."""
+    sent_at: int = 0
+    """When the receiver last accepted a message. For a heartbeat: the first of its successes in a row."""

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from core.model.meta import Meta
+
 
 class PathKind(IntEnum):
     MISSING = 0
@@ -58,6 +60,32 @@ class HostPathSpec:
     """The node that a user has chosen as the home, if any."""
     creates: bool = False
     """Whether the user allows an empty folder on that node."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostPath:
+    """A path on the nodes that services mount. The record of a folder with a home outlives its services."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: HostPathSpec = field(default_factory=HostPathSpec)
+    since: int = 0
+    """When the nodes were told to check the path; 0 while no service uses it."""
+    is_checked: bool = False
+    """Whether all nodes that were ready have reported since then."""
+    is_complete: bool = False
+    """Whether also the nodes that were down have reported."""
+    node_id: str = ""
+    """The home. Without `is_home`, a node that has had content or has created the folder."""
+    hostname: str = ""
+    state: PathState = field(default_factory=PathState)
+    """What that node reported when it last had the data."""
+    is_home: bool = False
+    """Whether tasks run only on nodes that see the folder of `node_id`."""
+    is_creating: bool = False
+    """Whether that node must still create the folder."""
+    targets: Mapping[str, str] = field(default_factory=dict)
+    """Maps the names of the services that last wrote the path to the targets of their mounts."""
 
 
 def is_same(data: PathState, other: PathState) -> bool:

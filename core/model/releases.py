@@ -1,8 +1,9 @@
-"""The parts of a release, and the requests that make one. core.settings.releases has the values of their codes."""
+"""Releases, and the requests that make them. core.settings.releases has the values of their codes."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from core.model.meta import Meta
 from core.model.network import NetworkSpec
 from core.model.spec import ConfigSpec, SecretSpec, ServiceSpec
 
@@ -119,3 +120,55 @@ class ReleaseRequest:
     """The registries' credentials for a rollback, by the names of the services."""
     ttl: int | None = None
     """The time after which the leader removes the stack; 0 ends an earlier ttl."""
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """One deployment or rollback of a stack. Its progress follows from `Service.release` and from the tasks."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    stack: str = ""
+    number: int = 0
+    state: str = ""
+    """A `core.settings.releases.State`."""
+    options: ReleaseOptions = field(default_factory=ReleaseOptions)
+    services: tuple[ReleasedService, ...] = ()
+    """All services of the stack, each after those that it waits for."""
+    specs: bytes = field(default=b"", repr=False)
+    """The compressed `ReleaseSpecs`. They never change, but are dropped with `has_specs`."""
+    has_specs: bool = False
+    pins: tuple[str, ...] = ()
+    """The references of the cluster's images, and the ids of the secrets and configs, that the specs need."""
+    earlier_pins: tuple[str, ...] = ()
+    """The same for the earlier specs."""
+    objects: tuple[ReleasedObject, ...] = ()
+    is_rollback: bool = False
+    rollback_to: int = 0
+    undoes: int = 0
+    """The number of the release whose changes a rollback without a number undoes."""
+    previous: int = 0
+    """The number of the last release that had succeeded before this one."""
+    cause: ReleaseCause | None = None
+    revert_cause: ReleaseCause | None = None
+    """Why the revert has failed."""
+    ended_at: int = 0
+    """Set when an ended release is changed. Until then, its last change is its end."""
+    expiry: Expiry | None = None
+    """Counts only in the stack's newest release."""
+
+    @property
+    def name(self) -> str:
+        return f"{self.stack}/{self.number}"
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseResult:
+    """The response to a `ReleaseRequest`."""
+
+    outcome: str = ""
+    """A `core.settings.releases.Outcome`."""
+    release: Release | None = None
+    objects: tuple[ReleasedObject, ...] = ()
+    skipped: tuple[str, ...] = ()
+    """The one-shot services that a rollback leaves alone."""

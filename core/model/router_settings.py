@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from core.model.meta import Meta
+
 
 @dataclass(frozen=True, slots=True)
 class AcmeSettings:
@@ -57,3 +59,17 @@ class AcmeAccount:
     thumbprint: str = ""
     email: str = ""
     terms_url: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Router:
+    """The router's settings and keys. A cluster has at most one such object, and keeps it after the last route."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: RouterSpec = field(default_factory=RouterSpec)
+    acme_account: AcmeAccount | None = None
+    default_image: str = ""
+    """The reference of the image that a leader has made from its host's HAProxy."""
+    image_error: str = ""
+    """Why the leader's last attempt to make a missing image has failed."""

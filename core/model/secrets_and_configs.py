@@ -1,16 +1,40 @@
-"""Functions for secrets and configs."""
+"""Secrets and configs, and functions that handle both kinds."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from posixpath import join, normpath
 from typing import TypeVar
 
 from core.model.container import ConfigReference, ContainerSpec, SecretReference
-from core.model.objects import Config, Secret
+from core.model.meta import Meta
 from core.model.spec import ConfigSpec, SecretSpec
 
 SECRETS_FOLDER = "/run/secrets"
 """The relative target path of a secret starts in this folder. The relative target path of a config starts in /."""
+
+
+@dataclass(frozen=True, slots=True)
+class Secret:
+    """One version of a secret. The secret's name refers to the newest version."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: SecretSpec = field(default_factory=SecretSpec)
+    revision: int = 1
+    superseded_by: str = ""
+    """The id of the next version, if any."""
+
+
+@dataclass(frozen=True, slots=True)
+class Config:
+    """Like Secret, but users can read the data."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: ConfigSpec = field(default_factory=ConfigSpec)
+    revision: int = 1
+    superseded_by: str = ""
+
 
 SecretOrConfig = Secret | Config
 SecretOrConfigKind = type[Secret] | type[Config]

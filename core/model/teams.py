@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from core.model.meta import Meta
+
 
 @dataclass(frozen=True, slots=True)
 class Quota:
@@ -94,3 +96,35 @@ class GatewaySpec:
     oidc_client_secret: str = field(default="", repr=False)
     terminal: bytes = field(default=b"", repr=False)
     """The compressed files of the dashboard's terminal."""
+
+
+@dataclass(frozen=True, slots=True)
+class Team:
+    """Owns stacks by their names. Its policy binds these stacks, whoever deploys them."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: TeamSpec = field(default_factory=TeamSpec)
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """A person or a CI system that uses the gateway."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: UserSpec = field(default_factory=UserSpec)
+    tokens: tuple[Token, ...] = ()
+    subject: str = ""
+    """See `TokenChange.subject`."""
+    id_tokens: tuple[Token, ...] = ()
+    """The ID tokens that were used, and have not expired."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gateway:
+    """The settings of the managers' HTTPS port. A cluster has one such object while the gateway is enabled."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: GatewaySpec = field(default_factory=GatewaySpec)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from core.model.meta import Meta
 from core.model.paths import PathOrder, PathState
 
 STANDBY = "standby"
@@ -177,6 +178,79 @@ class BackupTargetSpec:
     repository `URL/NAME`."""
     secret: str = ""
     """The name of a secret with lines such as `RESTIC_PASSWORD=...`. Its newest version is used."""
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """A named volume whose data is on one node, its home. The object outlives the services that use the volume."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: VolumeSpec = field(default_factory=VolumeSpec)
+    node_id: str = ""
+    """The home. If empty and `has_data` is set, a user must say where the data is. If only empty, the next task may
+    start on any node."""
+    hostname: str = ""
+    """The home's name, for messages after the node's removal."""
+    generation: int = 1
+    """Increases with each new home, restore and adoption. Only the copy with this generation is the volume."""
+    first_generation: int = 1
+    """The generation with which the present data began: after the last empty start or adoption."""
+    has_data: bool = False
+    """Whether a task may have written to the volume. From then on, the home never creates it empty."""
+    is_installed: bool = False
+    """Whether the home has reported that its engine's volume is this generation."""
+    origin: str = ""
+    """The id of the copy on the home that becomes this generation; empty for the engine's volume."""
+    moved_from: str = ""
+    """The node from which a move has brought this generation."""
+    mount_labels: Mapping[str, str] = field(default_factory=dict)
+    """The volume's labels in the services' mounts."""
+    service_name: str = ""
+    slot: int = 0
+    """The slot that keeps the volume if the service `service_name` has several replicas."""
+    left: DataLeft | None = None
+    transfer: VolumeTransfer | None = None
+    """The latest move or restore."""
+    backup: VolumeRuns = field(default_factory=VolumeRuns)
+    snapshots: tuple[BackupSnapshot, ...] = ()
+    """The newest snapshots on the target `backup.place`, oldest first."""
+    backup_check: BackupCheck = field(default_factory=BackupCheck)
+    standby: VolumeRuns = field(default_factory=VolumeRuns)
+    removals: tuple[VolumeRemoval, ...] = ()
+    removal_error: str = ""
+    """Why the latest removal failed."""
+    removed: bool = False
+    """Whether a user has removed the volume. The object is deleted when `removals` are done."""
+    awaits_restore: bool = False
+    """Whether the leader must restore the newest backup, because the cluster was recovered without its nodes."""
+
+    @property
+    def labels(self) -> Mapping[str, str]:
+        """The labels that apply, for `core.settings.volumes.settings_of`."""
+        return {**self.mount_labels, **self.spec.labels}
+
+    @property
+    def data_tag(self) -> str:
+        """Identifies the present data in backups, so that backups after an empty start do not displace earlier ones."""
+        return f"{self.id}-{self.first_generation}"
+
+
+@dataclass(frozen=True, slots=True)
+class BackupTarget:
+    """A place for backups of volumes and of the cluster."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: BackupTargetSpec = field(default_factory=BackupTargetSpec)
+    cluster_backup: VolumeRuns = field(default_factory=VolumeRuns)
+    check: VolumeRuns = field(default_factory=VolumeRuns)
+    """The checks of all repositories. `data_at` is the time of the last one that has passed."""
+    passed_checks: int = 0
+    """Selects the part of the data that the next check reads."""
+
+    def repository(self, name: str) -> str:
+        return f"{self.spec.url.rstrip('/')}/{name}"
 
 
 # Reported by nodes, and stored in `Node.volumes`

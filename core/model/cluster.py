@@ -1,0 +1,53 @@
+"""The cluster's own object, with its certificate authority. Times are nanoseconds since the epoch; 0 means none."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from core.levels import LEVEL
+from core.model.meta import Meta
+from core.model.spec import ClusterSpec, NodeSpec
+
+
+@dataclass(frozen=True, slots=True)
+class RootRotation:
+    cert: bytes = b""
+    """PEM."""
+    key: bytes = field(default=b"", repr=False)
+    cross_signed: bytes = b""
+    """A certificate of the new root, signed by the old root (PEM). Nodes that trust only the old root need it."""
+    passed_over: tuple[str, ...] = ()
+    """Fingerprints of the roots whose rotations were abandoned."""
+
+
+@dataclass(frozen=True, slots=True)
+class RootCA:
+    cert: bytes = b""
+    """PEM."""
+    key: bytes = field(default=b"", repr=False)
+    """PEM."""
+    worker_token: str = field(default="", repr=False)
+    manager_token: str = field(default="", repr=False)
+    rotation: RootRotation | None = None
+    """Set while some nodes still have certificates that the old root signed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: ClusterSpec = field(default_factory=ClusterSpec)
+    root_ca: RootCA = field(default_factory=RootCA)
+    removed_nodes: Mapping[str, int] = field(default_factory=dict)
+    """Maps ids of removed nodes to the time (ns) until which each id is kept."""
+    unlock_key: bytes = field(default=b"", repr=False)
+    """A key of 32 bytes that encrypts the managers' keys on disk; empty if autolock is off."""
+    level: int = LEVEL
+    """The feature level (core.levels) that all managers support. A stored 0 means 1."""
+    address_pools: tuple[str, ...] = ()
+    """The ranges of the networks' subnets; empty for the default range."""
+    subnet_size: int = 0
+    """A prefix length; 0 for the default length."""
+    data_path_port: int = 0
+    """0 for the default port."""
+    former_nodes: tuple[NodeSpec, ...] = ()
+    """After a restore: the labels of the nodes that have not joined again, each with the hostname as `name`."""

@@ -1,0 +1,42 @@
+"""A node, as the managers store it. Times are nanoseconds since the epoch; 0 means none."""
+
+from dataclasses import dataclass, field
+
+from core.model.meta import Meta
+from core.model.network import NetworkError
+from core.model.router_messages import RouteError
+from core.model.spec import NodeSpec
+from core.model.states import Role
+from core.model.status import ManagerStatus, NodeDescription, NodeStatus, PortError
+from core.model.tunnels import Tunnel
+from core.model.volumes import NodeVolumes
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: NodeSpec = field(default_factory=NodeSpec)
+    description: NodeDescription | None = None
+    status: NodeStatus = field(default_factory=NodeStatus)
+    role: Role = Role.WORKER
+    """The role in the node's current certificate."""
+    manager: ManagerStatus | None = None
+    certificate_expires_at: int = 0
+    """The latest expiry of all the node's certificates."""
+    certificate_issuer: str = ""
+    """The SHA-256 digest (hex) of the root certificate that signed the node's newest certificate."""
+    port_errors: tuple[PortError, ...] = ()
+    certificate_due: bool = False
+    """Whether the node must request a new certificate, signed by the cluster's new root."""
+    never_manager: bool = False
+    """Whether it is certain that the node never had a manager's certificate."""
+    network_errors: tuple[NetworkError, ...] = ()
+    volumes: NodeVolumes | None = None
+    """None until the node has reported its volumes."""
+    route_errors: tuple[RouteError, ...] = ()
+    """What the node's router cannot serve."""
+    tunnel: Tunnel | None = None
+    """None until the node has had an encrypted network."""
+    unreachable_peers: tuple[str, ...] = ()
+    """The ids of the nodes with which the tunnel's handshakes fail."""

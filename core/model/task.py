@@ -1,0 +1,103 @@
+"""A task, as the managers store it. Times are nanoseconds since the epoch; 0 means none."""
+
+from dataclasses import dataclass, field
+
+from core.model.meta import Meta
+from core.model.network import NetworkAddress
+from core.model.spec import GenericResource, LogDriver, PortConfig, TaskSpec
+from core.model.states import TaskState
+from core.model.status import TaskStatus
+from core.model.volumes import VolumeClaim
+
+
+@dataclass(frozen=True, slots=True)
+class FailureStreak:
+    """Tasks of one slot that have ended by themselves, one after the other. The tasks may be deleted by now."""
+
+    count: int = 0
+    since: int = 0
+    """When the first of them ended."""
+    last: TaskStatus = field(default_factory=TaskStatus)
+    node_id: str = ""
+    """The node of the last one."""
+    first_id: str = ""
+    """The id of the first one, which is kept for its log."""
+
+
+@dataclass(frozen=True, slots=True)
+class MainTask:
+    """The task beside which a sidecar runs."""
+
+    id: str = ""
+    shares: tuple[str, ...] = ()
+    """What the sidecar shares with it: any of `network`, `pid`, `ipc`, and `volumes` or `volumes:ro`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Peers:
+    """The state of a service's other tasks at the time when a task got its addresses, for its readiness check."""
+
+    listen: bool = False
+    """Whether a running task had opened a port of the label `pyswarm.ready`."""
+    address: str = ""
+    """The address of a running task, in a network of its spec if it has one."""
+    has_run: bool = False
+    """Whether a task with the same spec has run before."""
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """One run of a service's container, on one node.
+
+    Each replica has a slot. When a task ends, a new task can use its slot.
+    """
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    service_id: str = ""
+    service_name: str = ""
+    slot: int = 0
+    """Numbered from 1. Always 0 in global services and global jobs."""
+    node_id: str = ""
+    spec: TaskSpec = field(default_factory=TaskSpec, metadata={"shared": True})
+    """Shared by all tasks of one service and spec version."""
+    spec_version: int = 1
+    ports: tuple[PortConfig, ...] = ()
+    """A copy of the service's ports, made when the allocator assigned the task's addresses."""
+    status: TaskStatus = field(default_factory=TaskStatus)
+    desired_state: TaskState = TaskState.RUNNING
+    job_iteration: int | None = None
+    """The index of the job's run, from 0. None if the service is not a job."""
+    generic: tuple[GenericResource, ...] = ()
+    log_driver: LogDriver | None = None
+    """The cluster's default log driver, if the spec has none."""
+    addresses: tuple[NetworkAddress, ...] = ()
+    """Reserved until the task has ended."""
+    volumes: tuple[VolumeClaim, ...] = ()
+    """The bound volumes that the task uses."""
+    failures: FailureStreak | None = None
+    """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
+    is_canary: bool = False
+    """Whether the task belongs to a canary update that was not promoted. Only routes send it requests."""
+    scheduled_at: int = 0
+    """The scheduled time of the cron job's run to which the task belongs."""
+    main: MainTask | None = None
+    """Set if the task is a sidecar."""
+    peers: Peers | None = None
+    log_limit: int = 0
+    """The cluster's limit for the task's log, in bytes; 0 for none."""
+
+    @property
+    def shown_slot(self) -> int:
+        """Docker's number of the slot. For replicated jobs, Docker counts from 0."""
+        return self.slot - 1 if self.job_iteration is not None and self.slot else self.slot
+
+    @property
+    def place(self) -> str:
+        """The middle part of the task's name."""
+        return str(self.shown_slot or self.node_id)
+
+    @property
+    def name(self) -> str:
+        """The task's name, which is also the name of its container."""
+        return f"{self.service_name}.{self.place}.{self.id}"

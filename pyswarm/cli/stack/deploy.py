@@ -18,7 +18,7 @@ from pyswarm.client.retry import across_restarts
 
 _IN_BACKGROUND = (
     "Since --detach=false was not specified, tasks will be created in the background.\n"
-    "In a future release, --detach=false will become the default."
+    "Under the release policy safe, which new clusters have, --detach=false is the default."
 )
 
 

@@ -40,6 +40,15 @@ def users_by_image(view: View) -> Users:
     return {reference: list(users) for reference, users in found.items()}
 
 
+def services_by_image(view: View) -> Mapping[str, Sequence[str]]:
+    """Map the references of images to the names of the services whose present specs use them."""
+    found: dict[str, list[str]] = {}
+    for service in view.services():
+        for reference in set(_references(view, service.spec.task)):
+            found.setdefault(reference, []).append(service.spec.name)
+    return found
+
+
 def needed_in_engines(view: View) -> tuple[str, ...]:
     """Return the names of the images that a node must not delete, of the cluster and of registries."""
     specs = [spec for service in view.services() for spec in (service.spec, service.previous_spec) if spec]

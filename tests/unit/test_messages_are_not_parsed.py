@@ -1,6 +1,8 @@
 """Clients and managers decide by codes and types, so that a message can be reworded without changing behaviour.
 
-The test finds string searches in values whose name marks them as a message. It misses values with other names.
+The test finds string searches in values whose name marks them as a message, and searches for a literal of several words
+in any value. It misses other searches. In clients, it also finds comparisons of a message with a fixed text. Daemons
+may have those, because the store has some states only as a text.
 """
 
 import ast
@@ -21,15 +23,23 @@ ALLOWED = {
     "manager/orchestrator/start_conditions.py": _STORED,
     "manager/orchestrator/update_status.py": _STORED,
     "manager/storage/volumes/problems.py": _STORED,
+    "pyswarm/client/compose/document.py": _FOREIGN,
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
     "pyswarm/client/errors.py": _LAYOUT,
     "pyswarm/client/formatting.py": _LAYOUT,
+    "pyswarm/client/hosts/shell.py": _FOREIGN,
     "pyswarm/client/older_errors.py": "for daemons of version 0.3.0",
+    "pyswarm/client/older_fields.py": "for daemons of version 0.4.0",
     "pyswarm/client/progress/older_daemons.py": "for daemons of version 0.3.0",
-    "pyswarm/daemon/wire/node.py": _LAYOUT,
+    "pyswarm/client/registry_auth.py": _FOREIGN,
+    "pyswarm/client/ssh/dialer.py": _FOREIGN,
+    "pyswarm/common/builds/docker.py": _FOREIGN,
+    "pyswarm/daemon/native/containers.py": _FOREIGN,
+    "pyswarm/tools/dev/host.py": "it searches a process's command line, which is no message",
 }
 """The files that may search in messages, with the reason."""
-_MESSAGE = re.compile(r"(^|_)(message|err|error|reason|problem|remedy|warning)$", re.IGNORECASE)
+_CLIENTS = ("pyswarm/cli/", "pyswarm/client/", "pyswarm/dashboard/")
+_MESSAGE = re.compile(r"(^|_)(message|err|error|reason|problem|remedy|warning|stderr)$|^(?-i:Warnings)$", re.IGNORECASE)
 _METHODS = {"startswith", "endswith", "partition", "rpartition", "split", "removeprefix", "removesuffix", "find"}
 _OF_PATTERNS = {"search", "match", "fullmatch", "sub", "findall"}
 
@@ -42,10 +52,28 @@ def is_message(node: ast.expr) -> bool:
             return bool(_MESSAGE.search(name))
         case ast.Call(ast.Name("str"), [value]):
             return is_message(value)
+        case ast.Call(ast.Attribute(value, "lower" | "strip" | "lstrip" | "decode")) | ast.BoolOp(values=[value, *_]):
+            return is_message(value)
     return False
 
 
-def searches(source: str) -> Iterator[ast.expr]:
+def is_phrase(node: ast.expr) -> bool:
+    match node:
+        case ast.Constant(str(text)):
+            return bool(re.search(r"[a-z]{2} [a-z]{2}", text))
+    return False
+
+
+def is_fixed_text(node: ast.expr) -> bool:
+    match node:
+        case ast.Name(name):
+            return name.isupper()
+        case ast.Tuple(items):
+            return any(map(is_fixed_text, items))
+    return is_phrase(node)
+
+
+def searches(source: str, is_client: bool) -> Iterator[ast.expr]:
     for node in ast.walk(ast.parse(source)):
         match node:
             case ast.Call(ast.Attribute(value, method), [_, *_]) if method in _METHODS and is_message(value):
@@ -54,25 +82,39 @@ def searches(source: str) -> Iterator[ast.expr]:
                 yield node
             case ast.Compare(ast.Constant(str(key))) if key.isalpha() and key[0].isupper():
                 pass  # a key of JSON, such as "ID"
-            case ast.Compare(_, [ast.In() | ast.NotIn()], [value]) if is_message(value):
+            case ast.Compare(part, [ast.In() | ast.NotIn()], [value]) if is_message(value) or is_phrase(part):
+                yield node
+            case ast.Call(ast.Attribute(_, method), [part, *_]) if method in _METHODS and is_phrase(part):
+                yield node
+            case ast.Compare(value, [_], [other]) if is_client and is_message(value) and is_fixed_text(other):
                 yield node
 
 
 @pytest.mark.parametrize(
     "source",
-    ['"; waiting" in status.message', 'item["Message"].partition(";")', "WAITS.match(problem)", '"x" in str(error)'],
+    [
+        '"; waiting" in status.message',
+        'item["Message"].partition(";")',
+        "WAITS.match(problem)",
+        '"x" in str(error)',
+        '"x" in error.message.lower()',
+        'text in (info.get("Warnings") or ())',
+        'progress.error not in ("", NOT_AS_SPECIFIED)',
+        'reason == "it is down"',
+        'line.startswith("no such")',
+        '"no such" in line',
+    ],
 )
 def test_search_in_a_message_is_found(source: str):
-    assert list(searches(source))
+    assert list(searches(source, is_client=True))
 
 
 @pytest.mark.slow
 def test_only_the_listed_files_search_in_messages():
-    found = {
-        str(file.relative_to(ROOT)): lines
-        for package in ("manager", "pyswarm")
-        for file in (ROOT / package).rglob("*.py")
-        if (lines := [f"{node.lineno}: {ast.unparse(node)}" for node in searches(file.read_text())])
-    }
+    found = {}
+    for file in [*ROOT.glob("manager/**/*.py"), *ROOT.glob("pyswarm/**/*.py")]:
+        name = str(file.relative_to(ROOT))
+        for node in searches(file.read_text(), is_client=name.startswith(_CLIENTS)):
+            found.setdefault(name, []).append(f"{node.lineno}: {ast.unparse(node)}")
     assert {file: lines for file, lines in found.items() if file not in ALLOWED} == {}
     assert ALLOWED.keys() <= found.keys(), "remove these files from ALLOWED"

@@ -11,7 +11,6 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from core.docker import engine_swarm
 from core.errors import PyswarmError
 from core.executors import executor_of
 from core.levels import LEVEL_0_3, LEVEL_0_4
@@ -49,6 +48,7 @@ from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
+from pyswarm.client.older_fields import has_docker_swarm
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero, put_at
 
@@ -331,7 +331,7 @@ def join(
 def _print_next_steps(client: Client) -> None:
     """Print to standard error, because scripts parse the standard output of `init` and `join`."""
     info = client.get("/info")
-    if f"WARNING: {engine_swarm.WARNING}" not in (info.get("Warnings") or ()):
+    if not has_docker_swarm(info):
         print_docker_context(client)
         return
     text = "\nDocker Swarm keeps running on this machine, and the `docker` command still talks to it.\n"

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.progress.stack import ServiceProgress
-from pyswarm.client.progress.verification import NOT_AS_SPECIFIED
 from pyswarm.client.texts.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
 from pyswarm.client.texts.reasons import reasons
 from pyswarm.common import api
@@ -24,7 +23,7 @@ def failure_reasons(client: Client, services: Sequence[ServiceProgress]) -> Iter
         is_past = has_other_cause and progress.is_up
         findings = [item for item in findings_of(explanation) if not (is_past and item["Kind"] == "failures")]
         lines = problem_lines(findings, explanation) if problems_in(findings) or not progress.error else []
-        if lines and progress.error not in ("", NOT_AS_SPECIFIED):
+        if lines and progress.error and not progress.is_error_generic:
             lines = [progress.error, *indented(lines[:1]), *lines[1:]]
         if lines or not progress.is_up:
             yield f"{progress.name}: " + "\n".join(lines or [progress.error or progress.text])

@@ -35,6 +35,8 @@ class Line:
     """Whether the text is the error of a task."""
     logged: str = ""
     """The text for logs and pipes, which get no bars. It should change less often than `text`."""
+    is_detail: bool = False
+    """Whether the line belongs to the warning above it."""
 
 
 @dataclass(frozen=True)
@@ -44,6 +46,8 @@ class Report:
     lines: Sequence[Line] = ()
     done: bool = False
     error: str = ""
+    is_error_generic: bool = False
+    """Whether `error` names no cause, because the service's findings have it."""
 
     @property
     def summary(self) -> str:

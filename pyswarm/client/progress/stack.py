@@ -34,6 +34,8 @@ class ServiceProgress:
     """Whether the monitoring period is known to be over."""
     done: bool = field(default=False, init=False)
     error: str = field(default="", init=False)
+    is_error_generic: bool = field(default=False, init=False)
+    """Whether `error` names no cause, because the service's findings have it."""
     text: str = field(default="", init=False)
     """The text of the last line."""
     verification: Verification = field(default_factory=lambda: Verification(list), init=False)
@@ -55,30 +57,38 @@ class ServiceProgress:
     def line(self, service: api.Service, status: api.ServiceStatus, now: float) -> Line:
         """Update the progress, and return the line to show. `now` is in seconds of a monotonic clock."""
         if runs_later := _runs_later(service):
-            self.done, self.text = True, runs_later
+            self.done = True
+            self.text = runs_later
             return Line(self.name, self.text)
+        report = self._verified_report(service, status, now)
+        if "Canary" in service:
+            self.canary_seen_at = now
+
+        obstacle = service.get("Blocked", "")
+        if not obstacle and report.done:
+            obstacle = self._new_error(service)
+        self._blocked_polls = self._blocked_polls + 1 if obstacle else 0
+
+        self.error = report.error or self._rolled_back(service)
+        self.is_error_generic = report.is_error_generic
+        if not self.error and self._blocked_polls >= MAX_IDLE_POLLS:
+            self.error = obstacle
+        self.done = report.done and not self.error and not obstacle
+        self.text = self._text(report, obstacle, _waits_for_health_check(service, status))
+        return Line(self.name, self.text)
+
+    def _verified_report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
+        """Return the progress of the tasks, checked against the service's findings."""
+        is_job = "JobStatus" in service
         if self._wait is None:
-            self._wait = (
-                JobProgress() if "JobStatus" in service else Convergence(self.name, self.before, self.is_stable)
-            )
+            self._wait = JobProgress() if is_job else Convergence(self.name, self.before, self.is_stable)
         report = self._wait.report(service, status, now)
-        is_open = (
-            self.is_one_shot
-            and "JobStatus" not in service
-            and bool(status["Active"] or status["Done"] < status["Total"])
-        )
+        is_open = self.is_one_shot and not is_job and bool(status["Active"] or status["Done"] < status["Total"])
         if is_open:
             report = Report(report.lines, error=report.error or _repeated_failure(status))
         report = self.verification.checked(report, now)
         self._is_open = is_open
-        self.canary_seen_at = now if "Canary" in service else self.canary_seen_at
-        obstacle = service.get("Blocked", "") or (self._new_error(service) if report.done else "")
-        self._blocked_polls = self._blocked_polls + 1 if obstacle else 0
-        is_final = self._blocked_polls >= MAX_IDLE_POLLS
-        self.error = report.error or self._rolled_back(service) or (obstacle if is_final else "")
-        self.done = report.done and not self.error and not obstacle
-        self.text = self._text(report, obstacle, _waits_for_health_check(service, status))
-        return Line(self.name, self.text)
+        return report
 
     def _text(self, report: Report, obstacle: str, waits_for_health_check: bool) -> str:
         if self.error:
@@ -145,6 +155,7 @@ def report_of(
             lines.append(progress.line(*found[progress.name], now))
         else:
             progress.error = "the service was removed"
+            progress.is_error_generic = False
             lines.append(Line(progress.name, progress.error))
     errors = [f"{progress.name}: {progress.error}" for progress in services if progress.error]
     return Report(lines, done=all(progress.done for progress in services), error="\n".join(errors))
@@ -155,5 +166,5 @@ def warnings_of(services: Sequence[ServiceProgress]) -> list[Line]:
     lines: list[Line] = []
     for progress in services:
         own = progress.verification.shown(progress.is_up, prefix=f"{progress.name}: ")
-        lines += [line for line in own if line not in lines or line.text.startswith(" ")]
+        lines += [line for line in own if line not in lines or line.is_detail]
     return lines

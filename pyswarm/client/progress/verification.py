@@ -22,7 +22,6 @@ _START_KINDS, _QUIET_START = ("starting", "dependency"), 30.0
 """Warnings of these kinds are usual while a database starts, so a display omits them for this many seconds."""
 _UNRELATED = ("rolled-back", "name", "host", "daemon")
 """The kinds of warnings that do not show whether the present tasks work."""
-NOT_AS_SPECIFIED = "the service does not run as specified"
 
 
 @dataclass
@@ -81,14 +80,14 @@ class Verification:
         elif self._failing_since is None:
             self._failing_since = now
         elif now - self._failing_since >= self.failure_timeout and not report.error:
-            return Report([line for line in report.lines if line.label != VERIFY], error=NOT_AS_SPECIFIED)
+            return _not_as_specified([line for line in report.lines if line.label != VERIFY])
         if not (report.done and (self.problems or self.awaited_route)):
             return report
         lines = [line for line in report.lines if line.label != VERIFY]
         if self.is_undecided:
             what = f"for {self.awaited_route}" if self.awaited_route else "to verify that the service works..."
             return Report([*lines, Line(VERIFY, f"Waiting {what}")])
-        return Report(lines, error=NOT_AS_SPECIFIED) if errors else replace(report, lines=lines)
+        return _not_as_specified(lines) if errors else replace(report, lines=lines)
 
     def shown(self, is_up: bool, prefix: str = "") -> list[Line]:
         """Return the problems as lines for a progress display. `prefix` is put before each message.
@@ -111,7 +110,8 @@ class Verification:
                 key = re.sub(r"\d[\dhms]*|s\b", "", finding["Message"] if is_output else text), position
                 # Logs get only the lines that have changed, so a detail may appear without its message.
                 logged = prefix + text if position else text
-                lines.append(Line(WARNING, text, logged=self._first_texts.setdefault(key, before.get(key, logged))))
+                first_text = self._first_texts.setdefault(key, before.get(key, logged))
+                lines.append(Line(WARNING, text, logged=first_text, is_detail=position > 0))
         return lines
 
     def _refresh(self, has_ended: bool, now: float) -> None:
@@ -120,6 +120,10 @@ class Verification:
         if has_ended != self._had_ended or (not is_final and now - self._read_at >= period):
             self.findings, self._read_at = self.read(), now
         self._had_ended = has_ended
+
+
+def _not_as_specified(lines: Sequence[Line]) -> Report:
+    return Report(lines, error="the service does not run as specified", is_error_generic=True)
 
 
 def url_lines(urls: Sequence[str]) -> list[str]:

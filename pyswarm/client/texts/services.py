@@ -1,9 +1,39 @@
 """Short texts about services and tasks, as Docker's lists show them."""
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from core.host_addresses import with_address
 from pyswarm.common import api
+
+
+class PortRange(NamedTuple):
+    """Consecutive published ports, whose targets are either all equal or consecutive."""
+
+    protocol: str
+    first: int
+    last: int
+    first_target: int
+    last_target: int
+
+    @property
+    def published_text(self) -> str:
+        return _span(self.first, self.last)
+
+    @property
+    def target_text(self) -> str:
+        return _span(self.first_target, self.last_target)
+
+    def continues_with(self, other: "PortRange") -> bool:
+        """Return whether the single port `other` extends this range."""
+        if other.protocol != self.protocol or other.first != self.last + 1:
+            return False
+        step = other.first_target - self.last_target
+        if self.first == self.last:
+            return step in (0, 1)
+        if self.first_target == self.last_target:
+            return step == 0
+        return step == 1
 
 
 def task_counts(service: api.Service) -> tuple[int, int, int]:
@@ -31,27 +61,26 @@ def port_ranges(ports: Sequence[api.Port]) -> Iterator[str]:
     """Yield the ingress ports, with consecutive ports as a range: `*:8080-8081->80-81/tcp`, `*:9000-9001->80/tcp`."""
     ingress = [port for port in ports if port.get("PublishMode", "ingress") == "ingress"]
     for address in sorted({port.get("HostIP", "") for port in ingress}):
-        yield from _ranges_on(address, [port for port in ingress if port.get("HostIP", "") == address])
+        on_address = [port for port in ingress if port.get("HostIP", "") == address]
+        for item in ranges_of(on_address):
+            yield f"{with_address(address, item.published_text, '*:')}->{item.target_text}/{item.protocol}"
 
 
-def _ranges_on(address: str, ports: Sequence[api.Port]) -> Iterator[str]:
-    runs: list[list[tuple[str, int, int]]] = []
-    for protocol, published, target in sorted((p["Protocol"], p["PublishedPort"], p["TargetPort"]) for p in ports):
-        if runs and _extends(runs[-1], protocol, published, target):
-            runs[-1].append((protocol, published, target))
+def ranges_of(ports: Sequence[api.Port]) -> list[PortRange]:
+    """Join consecutive ports to ranges, sorted by protocol and number. A missing number counts as 0."""
+    ranges: list[PortRange] = []
+    for port in sorted(map(_as_range, ports)):
+        if ranges and ranges[-1].continues_with(port):
+            ranges[-1] = ranges[-1]._replace(last=port.last, last_target=port.last_target)
         else:
-            runs.append([(protocol, published, target)])
-    for run in runs:
-        (protocol, first, first_target), (_, last, last_target) = run[0], run[-1]
-        yield f"{with_address(address, _span(first, last), '*:')}->{_span(first_target, last_target)}/{protocol}"
+            ranges.append(port)
+    return ranges
 
 
-def _extends(run: Sequence[tuple[str, int, int]], protocol: str, published: int, target: int) -> bool:
-    """Return whether a port extends the range `run`, whose targets are either all equal or consecutive."""
-    step = run[-1][2] - run[0][2] if len(run) > 1 else target - run[0][2]
-    wanted = 0 if step == 0 else 1
-    last_protocol, last, last_target = run[-1]
-    return (last_protocol, last + 1, last_target + wanted) == (protocol, published, target)
+def _as_range(port: api.Port) -> PortRange:
+    published = port.get("PublishedPort", 0)
+    target = port.get("TargetPort", 0)
+    return PortRange(port["Protocol"], published, published, target, target)
 
 
 def _span(first: int, last: int) -> str:

@@ -120,6 +120,7 @@ class SwarmInfo(TypedDict, total=False):
     RemoteManagers: list[Peer] | None
     JoinProgress: str
     HasSeveralAddresses: bool
+    HasDockerSwarm: bool
     DataPath: DataPath
     DataPathPort: int
     Nodes: int

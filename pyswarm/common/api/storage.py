@@ -164,6 +164,7 @@ class Image(Meta):
     WantedCopies: int
     Holders: list[ImageHolder]
     UsedBy: list[str]
+    Services: NotRequired[list[str]]
     Problem: str
 
 

@@ -1,5 +1,7 @@
 """The cluster's images."""
 
+from collections.abc import Mapping, Sequence
+
 from core.docker.images import reference_of
 from core.model import Image
 from manager.images import findings
@@ -11,8 +13,10 @@ from pyswarm.daemon.wire.json_types import show_meta, show_time, sorted_by_key
 from pyswarm.daemon.wire.task_spec import show_platform
 
 
-def show_image(view: View, image: Image, users: Users) -> api.Image:
-    spec, reference = image.spec, reference_of(image.spec)
+def show_image(view: View, image: Image, users: Users, services: Mapping[str, Sequence[str]]) -> api.Image:
+    """Return the image. `users` and `services` are the results of `users_by_image` and `services_by_image`."""
+    spec = image.spec
+    reference = reference_of(spec)
     return {
         **show_meta(image.id, image.meta),
         "Name": spec.name,
@@ -35,6 +39,7 @@ def show_image(view: View, image: Image, users: Users) -> api.Image:
             for holder in image.holders
         ],
         "UsedBy": list(users.get(reference, ())),
+        "Services": list(services.get(reference, ())),
         "Problem": findings.problem_of(view, image),
     }
 

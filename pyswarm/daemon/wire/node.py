@@ -111,9 +111,10 @@ def _show_tunnel(node: Node) -> api.Tunnel | None:
 
 def _message(node: Node) -> str:
     """Return all errors of the node as one text, because Docker's API has only one field for errors."""
-    engine = node.description.engine_error if node.description else ""
-    reasons = [node.status.message, *([engine] if engine not in node.status.message else [])]
-    reasons += node.description.daemon_errors if node.description else ()
+    reasons = [node.status.message]
+    if node.description:
+        reasons.append(node.description.engine_error)
+        reasons += node.description.daemon_errors
     reasons += [error.message for error in node.port_errors]
     reasons += [error.message for error in node.network_errors]
     return "; ".join(dict.fromkeys(reason for reason in reasons if reason))

@@ -2,11 +2,10 @@
 
 from core.docker.images import CLUSTER_REGISTRY, engine_name
 from pyswarm.client.formatting import natural_sort_key, seconds_of
+from pyswarm.client.older_fields import services_using
 from pyswarm.common import api
 from pyswarm.dashboard.views.figures import show_size
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, link, table
-
-_SERVICE = "service "
 
 
 def images_page(context: Context) -> View:
@@ -44,8 +43,9 @@ def _holders(image: api.Image) -> str:
 
 def _users(image: api.Image) -> Cell:
     users = image["UsedBy"]
-    if len(users) == 1 and users[0].startswith(_SERVICE):
-        return cell(users[0], to=link("service", users[0].removeprefix(_SERVICE)))
+    services = services_using(image)
+    if len(users) == 1 and services:
+        return cell(users[0], to=link("service", services[0]))
     return ", ".join(users)
 
 

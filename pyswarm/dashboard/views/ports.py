@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
-from pyswarm.client.texts.services import port_ranges
+from pyswarm.client.texts.services import PortRange, ranges_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Cell, View, cell
 from pyswarm.dashboard.views.tasks import is_running
 
 _Address = IPv4Address | IPv6Address
-_HTTPS = {"443", "8443"}
+_HTTPS = {443, 8443}
 
 
 def service_ports(cluster: Cluster, service: api.Service) -> Cell:
@@ -44,21 +44,35 @@ def _items(ports: Sequence[api.Port], node: _Address | None) -> Iterator[View]:
     """Yield a cell for each port or range of ports. If the address of a `node` is given, TCP ports are links."""
     groups: dict[tuple[bool, str], list[api.Port]] = {}
     for port in ports:
-        plain = api.Port(
-            Protocol=port["Protocol"], PublishedPort=port.get("PublishedPort", 0), TargetPort=port.get("TargetPort", 0)
-        )
-        groups.setdefault((_is_on_host(port), port.get("HostIP", "")), []).append(plain)
+        groups.setdefault((_is_on_host(port), port.get("HostIP", "")), []).append(port)
     for (is_on_host, host_ip), group in groups.items():
-        prefix = f"{_host(ip_address(host_ip))}:" if host_ip else ""
-        for text in port_ranges(group):
-            published, _, target = text.removeprefix("*:").removesuffix("/tcp").partition("->")
-            first = published.partition("-")[0]
-            address = _reachable(host_ip, node) if text.endswith("/tcp") and first != "0" else None
-            scheme = "https" if _HTTPS & {first, target} else "http"
-            yield cell(
-                f"{prefix}{'any' if first == '0' else published} → {target}{' (host)' if is_on_host else ''}",
-                href=address and f"{scheme}://{_host(address)}:{first}/",
-            )
+        for item in ranges_of(group):
+            yield cell(_text(item, host_ip, is_on_host), href=_url(item, host_ip, node))
+
+
+def _text(ports: PortRange, host_ip: str, is_on_host: bool) -> str:
+    published = ports.published_text if ports.first else "any"
+    text = f"{published} → {ports.target_text}"
+    if host_ip:
+        text = f"{_host(ip_address(host_ip))}:{text}"
+    if ports.protocol != "tcp":
+        text += f"/{ports.protocol}"
+    if is_on_host:
+        text += " (host)"
+    return text
+
+
+def _url(ports: PortRange, host_ip: str, node: _Address | None) -> str | None:
+    """Return the URL of the first port, if a browser can open it."""
+    if ports.protocol != "tcp" or not ports.first:
+        return None
+    address = _reachable(host_ip, node)
+    if address is None:
+        return None
+    has_one_target = ports.first_target == ports.last_target
+    is_https = ports.first in _HTTPS or (has_one_target and ports.first_target in _HTTPS)
+    scheme = "https" if is_https else "http"
+    return f"{scheme}://{_host(address)}:{ports.first}/"
 
 
 def _reachable(host_ip: str, node: _Address | None) -> _Address | None:

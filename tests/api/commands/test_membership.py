@@ -199,3 +199,10 @@ async def test_pyswarm_info_and_docker_info_show_the_default_address_pools(pyswa
     for command in (pyswarm, docker):
         lines = (await command("info")).lines
         assert [line for line in lines if line in expected] == expected
+
+
+async def test_init_recognises_docker_swarm_whatever_the_warning_says(node, pyswarm, monkeypatch):
+    node.engine = {"Swarm": {"LocalNodeState": "active"}}
+    monkeypatch.setattr("core.docker.engine_swarm.WARNING", "reworded")
+    result = await pyswarm.run("init", "--advertise-addr", "10.231.0.1")
+    assert "Docker Swarm keeps running on this machine" in result.stderr

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from core.model import Image, NodeState, NodeStatus
 from manager.images.findings import of_images
-from manager.images.usage import users_by_image
+from manager.images.usage import services_by_image, users_by_image
 from pyswarm.daemon.wire.explanation import show_finding
 from pyswarm.daemon.wire.images import show_image
 from tests.support.data.dashboard_data import cluster, with_findings
@@ -22,7 +22,9 @@ def test_images_are_listed_and_missing_copies_are_one_problem():
 
     def read() -> None:
         images = reversed(stored.store.all(Image))
-        shown.images = {image.id: show_image(stored.store, image, users_by_image(stored.store)) for image in images}
+        users = users_by_image(stored.store)
+        services = services_by_image(stored.store)
+        shown.images = {image.id: show_image(stored.store, image, users, services) for image in images}
         with_findings(shown, "/", *map(show_finding, of_images(stored.store)))
 
     read()

@@ -7,7 +7,7 @@ from core.errors import InvalidArgument
 from core.model import Image
 from manager.control.filters import filter_objects
 from manager.images.catalog import find_image, stored_size
-from manager.images.usage import unused_images, users_by_image
+from manager.images.usage import services_by_image, unused_images, users_by_image
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.image_push import push
@@ -23,14 +23,15 @@ async def list_images(request: web.Request) -> web.StreamResponse:
     candidates, matches = filter_objects(view, Image, filters(request))
     images = sorted(filter(matches, candidates), key=lambda image: (-image.pushed_at, image.id))
     users = users_by_image(view) if images else {}
-    return await list_response(request, images, lambda image: show_image(view, image, users))
+    services = services_by_image(view) if images else {}
+    return await list_response(request, images, lambda image: show_image(view, image, users, services))
 
 
 async def inspect(request: web.Request) -> web.Response:
     """Return the image with this id, `NAME[:TAG]` or `NAME@DIGEST`.
 
-    It has the `Reference` for specs, a `Size` in bytes, `Platforms`, its `Copies` and `Holders`, `UsedBy`, and a
-    `Problem` if copies are missing.
+    It has the `Reference` for specs, a `Size` in bytes, `Platforms`, its `Copies` and `Holders`, `UsedBy`, the
+    `Services` whose present specs use it, and a `Problem` if copies are missing.
     """
     return await _respond_image(request, request.match_info["ref"])
 
@@ -92,4 +93,4 @@ async def distribution(request: web.Request) -> web.Response:
 
 async def _respond_image(request: web.Request, ref: str) -> web.Response:
     view, _ = await control(request).read_state()
-    return json_response(show_image(view, find_image(view, ref), users_by_image(view)))
+    return json_response(show_image(view, find_image(view, ref), users_by_image(view), services_by_image(view)))

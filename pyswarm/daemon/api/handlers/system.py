@@ -64,6 +64,8 @@ async def info(request: web.Request) -> web.Response:
     node = request.app[NODE]
     engine = await node.engine_info() or _without_engine()
     swarm = await _show_local_swarm(node) | _show_data_path_port(node, engine)
+    if engine_swarm.is_active(engine):
+        swarm["HasDockerSwarm"] = True
     texts = (*node.status().warnings, engine_swarm.WARNING if engine_swarm.is_active(engine) else "")
     own = (f"WARNING: {text}" for text in texts if text)
     warnings = dict.fromkeys([*(engine.get("Warnings") or ()), *own, *swarm.get("Warnings", ())])

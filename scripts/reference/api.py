@@ -22,7 +22,11 @@ managers.
 An error of the cluster or of the node has its kind in the header `Pyswarm-Error-Code`, such as `not-found`,
 `invalid-argument`, `unavailable` or `out-of-sequence`. If a check of several services refuses one of them, its name may
 be in `Pyswarm-Error-Service`. If a registry refuses the lookup of an image, the code is `image-missing` or
-`image-denied`."""
+`image-denied`.
+
+Docker's routes ignore keys that do not exist in its API. Every accepted update raises the object's version.
+`POST /swarm/update` replaces the cluster's whole spec: omitted settings get their defaults, except
+`CAConfig.ForceRotate` and pyswarm's own settings. An empty body changes no setting."""
 _ROLES = """## Roles
 
 Through the [gateway](access.md), a route needs at least the role in parentheses. Routes without one are

@@ -54,16 +54,12 @@ def changes(old: Table, new: Table) -> str:
 
 def _changes(old: Table, new: Table) -> Iterator[str]:
     table = new.name
-    for chain in [chain for chain in new.chains if chain not in old.chains]:
-        hook = f" {{ {new.hooks[chain]} }}" if chain in new.hooks else ""
-        yield f"add chain {table} {chain}{hook}"
+    for chain in new.chains:
+        if chain not in old.chains:
+            hook = f" {{ {new.hooks[chain]} }}" if chain in new.hooks else ""
+            yield f"add chain {table} {chain}{hook}"
     for name, elements in new.elements.items():
-        before = old.elements.get(name, {})
-        if gone := [key for key, value in before.items() if elements.get(key) != value]:
-            yield f"delete element {table} {name} {{ {', '.join(gone)} }}"
-        if added := [(key, value) for key, value in elements.items() if before.get(key) != value]:
-            pairs = ", ".join(f"{key} : {value}" if value else key for key, value in added)
-            yield f"add element {table} {name} {{ {pairs} }}"
+        yield from _element_changes(table, name, old.elements.get(name, {}), elements)
     for chain, body in new.chains.items():
         if old.chains.get(chain) != body:
             yield f"flush chain {table} {chain}"
@@ -71,6 +67,19 @@ def _changes(old: Table, new: Table) -> Iterator[str]:
     for chain in old.chains.keys() - new.chains.keys():
         yield f"flush chain {table} {chain}"
         yield f"delete chain {table} {chain}"
+
+
+def _element_changes(table: str, name: str, old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
+    """Yield the commands that change one set or map. An element with a new value is deleted and added again."""
+    deleted = [key for key, value in old.items() if new.get(key) != value]
+    if deleted:
+        yield f"delete element {table} {name} {{ {', '.join(deleted)} }}"
+    added = []
+    for key, value in new.items():
+        if old.get(key) != value:
+            added.append(f"{key} : {value}" if value else key)
+    if added:
+        yield f"add element {table} {name} {{ {', '.join(added)} }}"
 
 
 class FilterTables:

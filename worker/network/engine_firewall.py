@@ -151,7 +151,10 @@ def moved(chain: str, rules: Sequence[str], jump: str, index: int) -> list[str]:
 
 
 def _without_old_rules(program: str) -> Iterator[str]:
-    """Yield the commands that delete the rules of version 0.2.0. They return if a saved rule set is loaded."""
+    """Yield the commands that delete the rules of version 0.2.0.
+
+    One deletion is not enough: these rules reappear whenever the host loads a rule set that was saved with them.
+    """
     rules = iptables.read(program, USER_CHAIN) or ()
     yield from (f"-D {USER_CHAIN} {rule}" for rule in rules if _OLD_RULE.fullmatch(rule))
 

@@ -120,22 +120,42 @@ def _title(ruleset: Ruleset) -> str:
 
 def _command(ruleset: Ruleset, packet: Packet, chain: str) -> str:
     """Return a command after which `chain` accepts the packet."""
-    side = "in" if packet.from_container else "out"
     match _program(ruleset):
-        case "ufw" if packet.port:
-            return f"ufw allow {'out ' if packet.hook == OUTPUT else ''}{_port(packet)}"
         case "ufw":
-            return f"ufw {'route ' if packet.hook == FORWARD else ''}allow {side} on {BRIDGE_PREFIX}+"
-        case "firewalld" if packet.port:
-            policy = "--policy=POLICY " if packet.hook == OUTPUT else ""
-            return f"firewall-cmd --permanent {policy}--add-port={_port(packet)}"
+            return _ufw_command(packet)
         case "firewalld":
-            return f"firewall-cmd --permanent --zone=trusted --add-interface={BRIDGE_PREFIX}+"
+            return _firewalld_command(packet)
         case "nft":
-            condition = (
-                f"{packet.protocol} dport {packet.port}" if packet.port else f'{side[0]}ifname "{BRIDGE_PREFIX}*"'
-            )
-            return f"nft 'insert rule {ruleset.name} {chain} {condition} accept'"
+            return f"nft 'insert rule {ruleset.name} {chain} {_nft_condition(packet)} accept'"
         case program:
-            condition = f"-p {packet.protocol} --dport {packet.port}" if packet.port else f"-{side[0]} {BRIDGE_PREFIX}+"
-            return f"{program} -I {chain} {condition} -j ACCEPT"
+            return f"{program} -I {chain} {_iptables_condition(packet)} -j ACCEPT"
+
+
+def _ufw_command(packet: Packet) -> str:
+    if packet.port:
+        action = "allow out" if packet.hook == OUTPUT else "allow"
+        return f"ufw {action} {_port(packet)}"
+    action = "route allow" if packet.hook == FORWARD else "allow"
+    direction = "in" if packet.from_container else "out"
+    return f"ufw {action} {direction} on {BRIDGE_PREFIX}+"
+
+
+def _firewalld_command(packet: Packet) -> str:
+    if packet.port:
+        policy = "--policy=POLICY " if packet.hook == OUTPUT else ""
+        return f"firewall-cmd --permanent {policy}--add-port={_port(packet)}"
+    return f"firewall-cmd --permanent --zone=trusted --add-interface={BRIDGE_PREFIX}+"
+
+
+def _nft_condition(packet: Packet) -> str:
+    if packet.port:
+        return f"{packet.protocol} dport {packet.port}"
+    interface = "iifname" if packet.from_container else "oifname"
+    return f'{interface} "{BRIDGE_PREFIX}*"'
+
+
+def _iptables_condition(packet: Packet) -> str:
+    if packet.port:
+        return f"-p {packet.protocol} --dport {packet.port}"
+    interface = "-i" if packet.from_container else "-o"
+    return f"{interface} {BRIDGE_PREFIX}+"

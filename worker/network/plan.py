@@ -4,13 +4,13 @@ A VXLAN device connects a network's bridge on this node to the bridges on other 
 to containers and nodes that the managers have announced.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from ipaddress import ip_address
 from typing import NamedTuple
 
 from core.model.ingress import IngressNetwork
-from core.model.network import node_mac_address
+from core.model.network import NetworkPeer, node_mac_address
 from core.ports import DATA_PATH_PORT
 from worker.network.state import KnownNetwork, Networks
 
@@ -125,32 +125,54 @@ def ingress_network(networks: Networks) -> IngressNetwork | None:
 
 
 def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, has_tunnel: bool = True) -> Plan:
-    """Without a tunnel, encrypted networks get no device."""
+    """Return the devices and entries that the node needs. Without a tunnel, encrypted networks get no device."""
     devices: dict[str, Device] = {}
     nodes: dict[tuple[str, str], str] = {}
     neighbours: dict[tuple[str, str], str] = {}
     for network in networks.values():
-        name, settings, is_encrypted = device_name(network.id), network.settings, network.is_encrypted
+        is_encrypted = network.is_encrypted
         if is_encrypted and not has_tunnel:
             continue
-        port = settings.data_path_port or DATA_PATH_PORT
-        local = "" if is_encrypted else link.address
-        devices[name] = Device(bridge_name(network.id), settings.vni, port, local, mtu(network, link), is_encrypted)
+        name = device_name(network.id)
+        devices[name] = _device(network, link)
         for peer in network.peers.values():
-            destination = (peer.tunnel and peer.tunnel.address) if is_encrypted else peer.node_addr
+            destination = _destination(peer, is_encrypted)
             if peer.node_id == node_id or not destination:
                 continue
             # A peer without addresses is a node in the ingress network.
             mac = mac_address(peer.addresses) if peer.addresses else node_mac_address(peer.node_id)
             nodes[name, mac] = destination
-            neighbours.update({(name, address): mac for address in peer.addresses})
-    virtual_ips = frozenset(
-        (bridge_name(network.id) if ":" in address else LOOPBACK, address)
-        for network in networks.values()
-        for service in network.services.values()
-        for address in service.virtual_ips
+            for address in peer.addresses:
+                neighbours[name, address] = mac
+    return Plan(devices, nodes, frozenset(nodes), neighbours, frozenset(_virtual_ips(networks)))
+
+
+def _device(network: KnownNetwork, link: NodeLink) -> Device:
+    return Device(
+        bridge=bridge_name(network.id),
+        vni=network.settings.vni,
+        port=network.settings.data_path_port or DATA_PATH_PORT,
+        local="" if network.is_encrypted else link.address,
+        mtu=mtu(network, link),
+        is_encrypted=network.is_encrypted,
     )
-    return Plan(devices, nodes, frozenset(nodes), neighbours, virtual_ips)
+
+
+def _destination(peer: NetworkPeer, is_encrypted: bool) -> str:
+    """Return the address that receives the VXLAN packets for a peer; empty if it is unknown."""
+    if not is_encrypted:
+        return peer.node_addr
+    return peer.tunnel.address if peer.tunnel else ""
+
+
+def _virtual_ips(networks: Networks) -> Iterator[tuple[str, str]]:
+    """Yield the interface and the address of each virtual IP."""
+    for network in networks.values():
+        for service in network.services.values():
+            for address in service.virtual_ips:
+                is_ipv6 = ":" in address
+                interface = bridge_name(network.id) if is_ipv6 else LOOPBACK
+                yield interface, address
 
 
 def commands(old: Plan, new: Plan, underlay: str = "") -> Commands:

@@ -10,7 +10,7 @@
 Most sets and some rules exist twice, for IPv4 and for IPv6.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from string import Template
 
@@ -30,6 +30,10 @@ When a container is removed, its marked connections are deleted, so that their n
 TCP connection that was answered cannot continue in another container, so it loses the mark at its first response.
 """
 
+_Chains = dict[str, tuple[str, ...]]
+"""The rules of each chain, by its name."""
+_Elements = dict[str, dict[str, str]]
+"""The elements of each set and map, by its name. Those of a set have empty values."""
 _BRIDGES = f'"{BRIDGE_PREFIX}*"'
 _PROTOCOLS = {4: "ip", 6: "ip6"}
 
@@ -124,52 +128,16 @@ _RULES = {
 
 
 def rules(networks: Networks, node_id: str) -> Table:
-    ports = ", ".join(sorted({str(network.settings.data_path_port or DATA_PATH_PORT) for network in networks.values()}))
-    chains = {
-        **_RULES,
-        # Without `notrack`, the kernel would track each connection between containers twice.
-        "from_nodes": (*_both("$ip saddr @nodes$n notrack accept"), *_from_others(networks)),
-        "to_nodes": (*_both("$ip daddr @nodes$n notrack accept"),),
-        "receiving": (f"udp dport {{ {ports} }} jump from_nodes", _UNTRACKED_QUERIES) if ports else (),
-        "sending": (*((f"udp dport {{ {ports} }} jump to_nodes",) if ports else ()), _NO_REDIRECTS),
-    }
-    elements: dict[str, dict[str, str]] = {name: {} for name in _SETS}
-
+    """Return the table that the node `node_id` needs for these networks."""
+    chains = {**_RULES, **_vxlan_chains(networks)}
+    elements: _Elements = {name: {} for name in _SETS}
     for network in networks.values():
-        bridge = f'"{bridge_name(network.id)}"'
-        if network.settings.ingress:
-            nodes = [node_mac_address(peer.node_id) for peer in network.peers.values() if not peer.addresses]
-            routers = [mac_address(peer.addresses) for peer in network.peers.values() if peer.is_router]
-            elements["entries"].update((f"{bridge} . {bridge} . {mac}", "") for mac in (*nodes, *routers))
-        else:
-            elements["same_bridge"][f"{bridge} . {bridge}"] = ""
-        if network.settings.internal:
-            elements["internal"][bridge] = ""
-        for subnet in network.settings.subnets:
-            version = _version(subnet.gateway)
-            elements[f"addresses{version}"][subnet.gateway] = ""
-            elements[f"own_addresses{version}"][f"{bridge} . {subnet.gateway}"] = ""
-            if version == 6:
-                elements["subnets6"][subnet.subnet] = ""
         local = [peer for peer in network.peers.values() if peer.node_id == node_id]
-        for service in network.services.values():
-            peers = () if network.settings.ingress else network.backends(service.service_id)
-            backends = sorted({address for peer in peers for address in peer.addresses})
-            for virtual_ip in service.virtual_ips:
-                version, chain = _version(virtual_ip), _chain(virtual_ip)
-                chains[chain] = _forward_to(
-                    tuple(address for address in backends if _version(address) == version) or (virtual_ip,)
-                )
-                if not backends and not network.settings.ingress:
-                    chains[chain] = (*_to_itself(local, service.service_id, version), *chains[chain])
-                elements[f"addresses{version}"][virtual_ip] = ""
-                elements[f"virtual_ips{version}"][f"{bridge} . {virtual_ip}"] = ""
-                elements[f"services{version}"][f"{bridge} . {virtual_ip}"] = f"jump {chain}"
-        if not network.is_encrypted:  # the tunnel has its own filter
-            for address in {peer.node_addr for peer in network.peers.values() if peer.node_addr}:
-                elements[f"nodes{_version(address)}"][address] = ""
-        for address in [item for peer in local for item in peer.addresses]:
-            elements[f"itself{_version(address)}"][f"{address} . {address}"] = ""
+        _add_isolation(elements, network)
+        _add_subnets(elements, network)
+        _add_virtual_ips(elements, chains, network, local)
+        _add_nodes(elements, network)
+        _add_local_containers(elements, local)
     for address in _closed_addresses(networks, node_id):
         elements[f"closed{_version(address)}"][address] = ""
     return Table(TABLE, _SETS, _HOOKS, chains, elements)
@@ -187,6 +155,86 @@ def backends(networks: Networks) -> Mapping[str, frozenset[str]]:
         )
         for network in networks.values()
     }
+
+
+def _vxlan_chains(networks: Networks) -> _Chains:
+    """Return the chains that depend on the networks' VXLAN ports and identifiers."""
+    chains: _Chains = {
+        # Without `notrack`, the kernel would track each connection between containers twice.
+        "from_nodes": (*_both("$ip saddr @nodes$n notrack accept"), *_from_others(networks)),
+        "to_nodes": tuple(_both("$ip daddr @nodes$n notrack accept")),
+        "receiving": (),
+        "sending": (_NO_REDIRECTS,),
+    }
+    ports = {str(network.settings.data_path_port or DATA_PATH_PORT) for network in networks.values()}
+    if ports:
+        is_vxlan = f"udp dport {{ {', '.join(sorted(ports))} }}"
+        chains["receiving"] = (f"{is_vxlan} jump from_nodes", _UNTRACKED_QUERIES)
+        chains["sending"] = (f"{is_vxlan} jump to_nodes", _NO_REDIRECTS)
+    return chains
+
+
+def _add_isolation(elements: _Elements, network: KnownNetwork) -> None:
+    """Add the elements that decide who reaches the network's containers, and whether these reach the outside."""
+    bridge = _quoted_bridge(network)
+    if network.settings.ingress:
+        nodes = [node_mac_address(peer.node_id) for peer in network.peers.values() if not peer.addresses]
+        routers = [mac_address(peer.addresses) for peer in network.peers.values() if peer.is_router]
+        for mac in nodes + routers:
+            elements["entries"][f"{bridge} . {bridge} . {mac}"] = ""
+    else:
+        elements["same_bridge"][f"{bridge} . {bridge}"] = ""
+    if network.settings.internal:
+        elements["internal"][bridge] = ""
+
+
+def _add_subnets(elements: _Elements, network: KnownNetwork) -> None:
+    bridge = _quoted_bridge(network)
+    for subnet in network.settings.subnets:
+        version = _version(subnet.gateway)
+        elements[f"addresses{version}"][subnet.gateway] = ""
+        elements[f"own_addresses{version}"][f"{bridge} . {subnet.gateway}"] = ""
+        if version == 6:
+            elements["subnets6"][subnet.subnet] = ""
+
+
+def _add_virtual_ips(elements: _Elements, chains: _Chains, network: KnownNetwork, local: Sequence[NetworkPeer]) -> None:
+    """Add a chain for each virtual IP, and the elements that lead to it. `local` has the peers on this node."""
+    bridge = _quoted_bridge(network)
+    for service in network.services.values():
+        peers = () if network.settings.ingress else network.backends(service.service_id)
+        addresses = sorted({address for peer in peers for address in peer.addresses})
+        for virtual_ip in service.virtual_ips:
+            version = _version(virtual_ip)
+            targets = tuple(address for address in addresses if _version(address) == version)
+            forwarding = _forward_to(targets or (virtual_ip,))
+            if not addresses and not network.settings.ingress:
+                forwarding = (*_to_itself(local, service.service_id, version), *forwarding)
+            chain = _chain(virtual_ip)
+            chains[chain] = forwarding
+            elements[f"addresses{version}"][virtual_ip] = ""
+            elements[f"virtual_ips{version}"][f"{bridge} . {virtual_ip}"] = ""
+            elements[f"services{version}"][f"{bridge} . {virtual_ip}"] = f"jump {chain}"
+
+
+def _add_nodes(elements: _Elements, network: KnownNetwork) -> None:
+    """Add the nodes that may send VXLAN packets to this node."""
+    if network.is_encrypted:  # the tunnel has its own filter
+        return
+    addresses = {peer.node_addr for peer in network.peers.values() if peer.node_addr}
+    for address in addresses:
+        elements[f"nodes{_version(address)}"][address] = ""
+
+
+def _add_local_containers(elements: _Elements, local: Iterable[NetworkPeer]) -> None:
+    """Add the elements that match a container's connections to itself."""
+    for peer in local:
+        for address in peer.addresses:
+            elements[f"itself{_version(address)}"][f"{address} . {address}"] = ""
+
+
+def _quoted_bridge(network: KnownNetwork) -> str:
+    return f'"{bridge_name(network.id)}"'
 
 
 def _closed_addresses(networks: Networks, node_id: str) -> Iterator[str]:

@@ -90,16 +90,39 @@ def _matches(name: str, values: Sequence[str], packet: Packet) -> bool | None:
         case "version":
             return f"ipv{packet.version}" in values
         case "protocol":
-            return packet.protocol in values or (None if any(map(str.isdigit, values)) else False)
+            return _has_protocol(values, packet.protocol)
         case "state":
             return any(state in values for state in packet.states)
-        case "sport" | "dport":
-            return _has_port(values, packet.port if name == "dport" else _CLIENT_PORT)
-    if packet.from_container if name == "iif" else packet.to_container:
-        if f"{BRIDGE_PREFIX}*" in values:
+        case "sport":
+            return _has_port(values, _CLIENT_PORT)
+        case "dport":
+            return _has_port(values, packet.port)
+        case "iif":
+            return _has_interface(values, is_bridge=packet.from_container)
+        case _:  # "oif"
+            return _has_interface(values, is_bridge=packet.to_container)
+
+
+def _has_protocol(protocols: Sequence[str], protocol: str) -> bool | None:
+    if protocol in protocols:
+        return True
+    if any(item.isdigit() for item in protocols):  # a number may stand for this protocol
+        return None
+    return False
+
+
+def _has_interface(names: Sequence[str], is_bridge: bool) -> bool | None:
+    """Return whether `names` include the packet's interface; None if this is unknown.
+
+    That interface is the bridge of any network, or else any interface that leads to other machines.
+    """
+    if is_bridge:
+        if f"{BRIDGE_PREFIX}*" in names:
             return True
-        return None if any(value.startswith(BRIDGE_PREFIX) for value in values) else False
-    return False if all(value.startswith(_NOT_TO_NODES) for value in values) else None
+        may_match = any(name.startswith(BRIDGE_PREFIX) for name in names)
+    else:
+        may_match = any(not name.startswith(_NOT_TO_NODES) for name in names)
+    return None if may_match else False
 
 
 def _has_port(ranges: Sequence[str], port: int) -> bool | None:

@@ -12,7 +12,7 @@ import stat
 import tarfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import IO
+from typing import IO, NamedTuple
 
 Owner = tuple[int, int]
 """A user id and a group id."""
@@ -85,50 +85,84 @@ def unpack(
     `root_name` replaces the first part of each path. With `keeps_owners`, files get `owner`, or else their owners in
     the archive; without it, they lose the bits setuid and setgid. A file is replaced only when its content is complete.
     """
+    _Unpacker(archive, folder, root_name, keeps_owners, owner).write_all()
 
-    def parts_of(path: str) -> list[str]:
+
+class _Unpacker(NamedTuple):
+    """The steps of `unpack`, with its arguments."""
+
+    archive: tarfile.TarFile
+    folder: int
+    root_name: str
+    keeps_owners: bool
+    owner: Owner | None
+
+    def write_all(self) -> None:
+        folders = []
+        devices = []
+        for entry in self.archive:
+            parts = self._parts_of(entry.name)
+            if not parts:
+                continue
+            if entry.ischr() or entry.isblk():
+                devices.append(entry.name)
+            elif entry.isdir():
+                with _naming("/".join(parts)), _entered(self.folder, parts):  # this creates the folder
+                    folders.append((parts, entry))
+            else:
+                self._replace_file(entry, parts)
+        for parts, entry in reversed(folders):  # only now, because a folder may be read-only
+            with _naming("/".join(parts)), _entered(self.folder, parts) as inner:
+                self._set_status(entry, inner)
+        if devices:
+            raise OSError(errno.EPERM, f"all was copied but {len(devices)} device files, such as this one", devices[0])
+
+    def _parts_of(self, path: str) -> list[str]:
+        """Return the parts of the path that an entry gets below the destination."""
         parts = [part for part in path.split("/") if part not in ("", ".")]
         if ".." in parts or "\0" in path:
             raise OSError(errno.EINVAL, "the archive has a path that leads out of the destination", path)
-        return [root_name, *parts[1:]] if root_name else parts
+        if self.root_name:
+            return [self.root_name, *parts[1:]]
+        return parts
 
-    def set_status(entry: tarfile.TarInfo, descriptor: int) -> None:
-        if keeps_owners:
-            os.chown(descriptor, *(owner or (entry.uid, entry.gid)))
-        os.chmod(descriptor, entry.mode & (0o7777 if keeps_owners else 0o1777))
+    def _replace_file(self, entry: tarfile.TarInfo, parts: Sequence[str]) -> None:
+        """Create a file, link or pipe under a temporary name, and then rename it."""
+        with (
+            _naming("/".join(parts)),
+            _entered(self.folder, parts[:-1]) as parent,
+            _replacing(parts[-1], parent) as temporary_name,
+        ):
+            self._create_file(entry, temporary_name, parent)
+
+    def _create_file(self, entry: tarfile.TarInfo, name: str, parent: int) -> None:
+        if entry.issym():
+            os.symlink(entry.linkname, name, dir_fd=parent)
+            if self.keeps_owners:
+                os.chown(name, *self._owner_of(entry), dir_fd=parent, follow_symlinks=False)
+        elif entry.islnk():
+            target = self._parts_of(entry.linkname) or [CONTENT]
+            with _entered(self.folder, target[:-1]) as target_parent:
+                os.link(target[-1], name, src_dir_fd=target_parent, dst_dir_fd=parent, follow_symlinks=False)
+        elif entry.isfifo():
+            os.mkfifo(name, entry.mode & 0o777, dir_fd=parent)
+        else:
+            with _opened(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, parent) as file:
+                _write(self.archive.extractfile(entry), file)
+                self._set_status(entry, file)
+
+    def _set_status(self, entry: tarfile.TarInfo, descriptor: int) -> None:
+        """Set the owner, mode and times of an open file or folder."""
+        mode = entry.mode & 0o7777
+        if self.keeps_owners:
+            os.chown(descriptor, *self._owner_of(entry))
+        else:
+            mode &= ~(stat.S_ISUID | stat.S_ISGID)
+        os.chmod(descriptor, mode)
         os.utime(descriptor, (entry.mtime, entry.mtime))
 
-    folders, devices = [], []
-    for entry in archive:
-        if not (parts := parts_of(entry.name)):
-            continue
-        if entry.ischr() or entry.isblk():
-            devices.append(entry.name)
-            continue
-        with _naming("/".join(parts)), _entered(folder, parts if entry.isdir() else parts[:-1]) as parent:
-            if entry.isdir():
-                folders.append((parts, entry))
-                continue
-            with _replacing(parts[-1], parent) as new:
-                if entry.issym():
-                    os.symlink(entry.linkname, new, dir_fd=parent)
-                    if keeps_owners:
-                        os.chown(new, *(owner or (entry.uid, entry.gid)), dir_fd=parent, follow_symlinks=False)
-                elif entry.islnk():
-                    *above, name = parts_of(entry.linkname) or [CONTENT]
-                    with _entered(folder, above) as source:
-                        os.link(name, new, src_dir_fd=source, dst_dir_fd=parent, follow_symlinks=False)
-                elif entry.isfifo():
-                    os.mkfifo(new, entry.mode & 0o777, dir_fd=parent)
-                else:
-                    with _opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, parent) as file:
-                        _write(archive.extractfile(entry), file)
-                        set_status(entry, file)
-    for parts, entry in reversed(folders):  # only now, because a folder may be read-only
-        with _naming("/".join(parts)), _entered(folder, parts) as inner:
-            set_status(entry, inner)
-    if devices:
-        raise OSError(errno.EPERM, f"all was copied but {len(devices)} device files, such as this one", devices[0])
+    def _owner_of(self, entry: tarfile.TarInfo) -> Owner:
+        return self.owner or (entry.uid, entry.gid)
 
 
 def reason_of(error: Exception) -> str:

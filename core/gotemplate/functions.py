@@ -75,15 +75,27 @@ def _printf(form: str, *values: Value) -> Iterator[str]:
 
 
 def _formatted(match: re.Match[str], value: Value) -> str:
-    flags, width, precision, verb = match[1], match[2], match[3] or "", match[4]
+    """Return the value as a verb of printf, such as `%-8.3s`, formats it."""
+    flags, width, precision, verb = match.groups(default="")
     if max(len(width), len(precision.removeprefix("."))) > _MAX_DIGITS:
         raise TemplateError(f"error calling printf: a width or precision has more than {_MAX_DIGITS} digits")
     if verb in "deEfgGxX" and isinstance(value, int | float):
         return str(f"%{flags}{width}{precision}{verb}" % value)
     text = value.text() if verb in "sq" and isinstance(value, Printed) else show(value)
-    text = '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"' if verb == "q" else text
-    text = text[: int(precision[1:])] if precision else text
-    return text.ljust(int(width or 0)) if "-" in flags else text.rjust(int(width or 0))
+    if verb == "q":
+        text = _quoted(text)
+    if precision:
+        max_length = int(precision.removeprefix("."))
+        text = text[:max_length]
+    min_length = int(width or 0)
+    if "-" in flags:
+        return text.ljust(min_length)
+    return text.rjust(min_length)
+
+
+def _quoted(text: str) -> str:
+    escaped = text.replace("\\", "\\\\").replace('"', '\\"')
+    return f'"{escaped}"'
 
 
 BUILTINS: Functions = {

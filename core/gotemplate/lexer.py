@@ -17,23 +17,29 @@ def pieces(text: str) -> Iterator[tuple[bool, str]]:
     Comments are left out. White space is trimmed at `{{- ` and ` -}}`. Raises TemplateError for an action without an
     end.
     """
-    position, trim = 0, False
+    position = 0
+    trims_next_literal = False
     while (opening := text.find("{{", position)) >= 0:
         literal = text[position:opening]
-        literal = literal.lstrip() if trim else literal
+        if trims_next_literal:
+            literal = literal.lstrip()
         start = opening + len("{{")
-        trim_before = text.startswith("- ", start)
-        yield False, literal.rstrip() if trim_before else literal
-        start += len("- ") if trim_before else 0
+        if text.startswith("- ", start):
+            literal = literal.rstrip()
+            start += len("- ")
+        yield False, literal
+
         end = _end(text, start)
         inside = text[start:end]
-        trim = inside.endswith(" -")
+        trims_next_literal = inside.endswith(" -")
         action = inside.removesuffix(" -").strip()
         if not action.startswith("/*"):
             yield True, action
         position = end + len("}}")
     rest = text[position:]
-    yield False, rest.lstrip() if trim else rest
+    if trims_next_literal:
+        rest = rest.lstrip()
+    yield False, rest
 
 
 def words(text: str) -> deque[str]:

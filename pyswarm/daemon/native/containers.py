@@ -43,18 +43,37 @@ _FILTERS: Mapping[str, Callable[[NativeContainer, Json, str], bool]] = {
 
 
 async def list_containers(request: web.Request) -> web.Response:
-    backend, wanted = await backend_of(request), dict(known_filters(request, (*_FILTERS, "label")))
-    labels, limit = wanted.pop("label", ()), request.query.get("limit", "")
-    most = int(limit) if limit.isascii() and limit.isdigit() and len(limit) < 10 else 0
-    includes_ended = flag(request, "all") or most or "status" in wanted
-    networks, found = request.app[NODE].networks(), []
+    """Return the containers that match the filters, the newest first."""
+    backend = await backend_of(request)
+    wanted = dict(known_filters(request, (*_FILTERS, "label")))
+    labels = wanted.pop("label", ())
+    limit = _limit(request)
+    includes_ended = flag(request, "all") or limit is not None or "status" in wanted
+    networks = request.app[NODE].networks()
+    found = []
     for container in sorted(backend.containers.all(), key=lambda each: -each.record.created_at):
         if container.is_running or includes_ended:
             listed = descriptions.show_listed(container, backend.settings.cluster_id, networks)
-            matches = (any(_FILTERS[key](container, listed, value) for value in wanted[key]) for key in wanted)
-            if all(matches) and has_labels(listed["Labels"], labels):
+            if _matches_filters(container, listed, wanted) and has_labels(listed["Labels"], labels):
                 found.append(listed)
-    return json_response(found[: most or None])
+    return json_response(found[:limit])
+
+
+def _limit(request: web.Request) -> int | None:
+    """Return the parameter `limit`, or None unless it is a positive number of at most nine digits."""
+    text = request.query.get("limit", "")
+    if text.isascii() and text.isdigit() and len(text) < 10:
+        return int(text) or None
+    return None
+
+
+def _matches_filters(container: NativeContainer, listed: Json, wanted: Mapping[str, Sequence[str]]) -> bool:
+    """Return whether the container matches at least one value of each filter."""
+    for key, values in wanted.items():
+        matches = _FILTERS[key]
+        if not any(matches(container, listed, value) for value in values):
+            return False
+    return True
 
 
 def _has_name(name: str, pattern: str) -> bool:

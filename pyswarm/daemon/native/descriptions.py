@@ -178,15 +178,24 @@ def _state(container: NativeContainer) -> Json:
 
 
 def _status_text(container: NativeContainer) -> str:
-    state, now = container.state, time.time_ns()
+    """Return the column STATUS of `docker ps`."""
+    state = container.state
     if state.status is Status.CREATED:
         return "Created"
     if state.status is Status.EXITED:
-        return f"Exited ({state.exit_code}) {duration_in_words((now - state.finished_at) / SECOND)} ago"
-    health = container.health.status
-    note = "" if container.check is None else "health: starting" if health is HealthStatus.STARTING else health.value
-    note = "Paused" if container.is_paused else note
-    return f"Up {duration_in_words((now - state.started_at) / SECOND)}" + (f" ({note})" if note else "")
+        return f"Exited ({state.exit_code}) {_time_since(state.finished_at)} ago"
+    uptime = f"Up {_time_since(state.started_at)}"
+    if container.is_paused:
+        return f"{uptime} (Paused)"
+    if container.check is None:
+        return uptime
+    if container.health.status is HealthStatus.STARTING:
+        return f"{uptime} (health: starting)"
+    return f"{uptime} ({container.health.status.value})"
+
+
+def _time_since(at: int) -> str:
+    return duration_in_words((time.time_ns() - at) / SECOND)
 
 
 def _network_mode(container: NativeContainer) -> str:

@@ -1,8 +1,10 @@
 """The events of the node's containers."""
 
 import asyncio
+import math
 import time
 from contextlib import suppress
+from typing import NamedTuple
 
 from aiohttp import web
 
@@ -20,32 +22,53 @@ _MOST_WAITING = 10_000
 _CHECK_SECONDS = 5.0
 
 
+class _Period(NamedTuple):
+    """The times whose events a client wants, in nanoseconds since 1970."""
+
+    since: int | None
+    until: int | None
+
+    def includes(self, at: int) -> bool:
+        start = self.since or 0
+        end = self.until or math.inf
+        return start <= at <= end
+
+    def seconds_left(self) -> float:
+        if self.until is None:
+            return math.inf
+        return (self.until - time.time_ns()) / SECOND
+
+
 async def events(request: web.Request) -> web.StreamResponse:
     """Send the containers' recent events from `since`, and new ones until `until` or until the node leaves."""
-    backend, wanted = await backend_of(request), EventFilter(filters(request))
-    since, until = moment(request, "since"), moment(request, "until")
+    backend = await backend_of(request)
+    wanted = EventFilter(filters(request))
+    period = _Period(moment(request, "since"), moment(request, "until"))
     waiting: asyncio.Queue[api.Event] = asyncio.Queue()
 
     def add(container: NativeContainer, action: str, at: int = 0) -> None:
         event = _event(container, action, at or time.time_ns(), backend.settings.cluster_id)
-        if wanted.passes(event) and (since or 0) <= event["timeNano"] <= (until or event["timeNano"]):
+        if wanted.passes(event) and period.includes(event["timeNano"]):
             waiting.put_nowait(event)
         if waiting.qsize() >= _MOST_WAITING:
             backend.containers.listeners.discard(add)
 
-    for at, container, action in backend.containers.recent if since is not None else ():
-        add(container, action, at)
+    if period.since is not None:
+        for at, container, action in backend.containers.recent:
+            add(container, action, at)
     backend.containers.listeners.add(add)
     try:
         response = web.StreamResponse(headers=JSON)
         await response.prepare(request)
         while True:
-            left = _CHECK_SECONDS if until is None else (until - time.time_ns()) / SECOND
-            is_followed = add in backend.containers.listeners and current_backend(request) is backend
-            if waiting.empty() and (left <= 0 or not is_followed):
-                return response
+            timeout = None
+            if waiting.empty():
+                timeout = min(period.seconds_left(), _CHECK_SECONDS)
+                gets_new_events = add in backend.containers.listeners and current_backend(request) is backend
+                if timeout <= 0 or not gets_new_events:
+                    return response
             with suppress(TimeoutError):
-                async with asyncio.timeout(min(left, _CHECK_SECONDS) if waiting.empty() else None):
+                async with asyncio.timeout(timeout):
                     event = await waiting.get()
                 await response.write(as_json(event) + b"\n")
     except ConnectionResetError:

@@ -27,11 +27,15 @@ async def ping(request: web.Request) -> web.Response:
 async def info(request: web.Request) -> web.Response:
     """Return the fields of Docker's `/info` that have a meaning here. This also works outside a cluster."""
     backend = current_backend(request)
-    counts = Counter(map(status_of, backend.containers.all() if backend else ()))
-    runtime, warnings, images = "", [], 0
+    containers = backend.containers.all() if backend else ()
+    counts = Counter(status_of(container) for container in containers)
+    runtime = ""
+    images = 0
+    warnings = []
     try:
         runtime = find_runtime()
-        images = len(await backend.images.ids()) if backend else 0
+        if backend:
+            images = len(await backend.images.ids())
     except TaskError as error:
         warnings.append(f"WARNING: {error}")
     return json_response(

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from core.model import Task
 from core.settings.one_offs import is_one_off
 from worker.executor.native import process
 from worker.executor.native.container import NativeContainer
@@ -110,7 +111,9 @@ def exit_code_of(error: str) -> int:
 
 
 def _command(container: NativeContainer, log_options: Sequence[str]) -> list[str]:
-    folder, runtime, spec = container.folder.path, container.runtime, container.task.spec.container
+    folder = container.folder.path
+    runtime = container.runtime
+    runtime_options = [f"--runtime-arg={option}" for option in runtime.options]
     return [
         "conmon",
         "--api-version=1",
@@ -118,18 +121,28 @@ def _command(container: NativeContainer, log_options: Sequence[str]) -> list[str
         f"--cuuid={container.id}",
         f"--name={container.name}",
         f"--runtime={runtime.program}",
-        *(f"--runtime-arg={option}" for option in runtime.options),
+        *runtime_options,
         f"--bundle={folder}",
         f"--persist-dir={folder}",
         f"--container-pidfile={folder / _FIRST_PID}",
         f"--conmon-pidfile={folder / _MONITOR_PID}",
         "--full-attach",
         "--no-sync-log",
-        *(["--terminal"] if spec.tty else []),
-        *(["--stdin"] if spec.open_stdin else []),
-        *(["--leave-stdin-open"] if spec.open_stdin and not is_one_off(container.task) else []),
+        *_input_options(container.task),
         *log_options,
     ]
+
+
+def _input_options(task: Task) -> list[str]:
+    """Return conmon's options for the terminal and standard input."""
+    options = []
+    if task.spec.container.tty:
+        options.append("--terminal")
+    if task.spec.container.open_stdin:
+        options.append("--stdin")
+        if not is_one_off(task):  # the command of `stack run` must see the end of its input
+            options.append("--leave-stdin-open")
+    return options
 
 
 async def _response(channel: socket.socket) -> int:

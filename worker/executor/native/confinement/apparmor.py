@@ -4,6 +4,7 @@ The profile allows and denies the same as Docker's profile docker-default.
 """
 
 import threading
+from collections.abc import Iterator
 from pathlib import Path
 
 from core.programs import run_program
@@ -41,26 +42,36 @@ _CGROUPS = "fs/cgr"
 
 def profile_text() -> str:
     """Return the profile in the language of the parser."""
-    read_only_in_sys = (f"{_CGROUPS[:end]}[^{letter}]*/**" for end, letter in enumerate(_CGROUPS) if letter != "/")
-    rules = (
-        # Capabilities, namespaces and seccomp limit these.
-        *("capability", "file", "network", "umount"),
-        *(f"signal (receive) peer={sender}" for sender in _SIGNAL_SENDERS),
-        f"signal (send, receive) peer={APPARMOR_PROFILE}",
-        f"ptrace (read, readby, trace, tracedby) peer={APPARMOR_PROFILE}",
-        "deny mount",
-        *(f"deny {path} rwklx" for path in _HIDDEN),
-        *(f"deny @{{PROC}}/{path} w" for path in _READ_ONLY_IN_PROC),
-        *(f"deny /sys/{path} wklx" for path in read_only_in_sys),
-    )
-    lines = (
+    lines = [
         "#include <tunables/global>",
         f"profile {APPARMOR_PROFILE} flags=(attach_disconnected, mediate_deleted) {{",
         "#include <abstractions/base>",
-        *(f"{rule}," for rule in rules),
-        "}\n",
-    )
+    ]
+    for rule in (*_allow_rules(), *_deny_rules()):
+        lines.append(f"{rule},")
+    lines.append("}\n")
     return "\n".join(lines)
+
+
+def _allow_rules() -> Iterator[str]:
+    # Capabilities, namespaces and seccomp limit these.
+    yield from ("capability", "file", "network", "umount")
+    for sender in _SIGNAL_SENDERS:
+        yield f"signal (receive) peer={sender}"
+    yield f"signal (send, receive) peer={APPARMOR_PROFILE}"
+    yield f"ptrace (read, readby, trace, tracedby) peer={APPARMOR_PROFILE}"
+
+
+def _deny_rules() -> Iterator[str]:
+    yield "deny mount"
+    for path in _HIDDEN:
+        yield f"deny {path} rwklx"
+    for path in _READ_ONLY_IN_PROC:
+        yield f"deny @{{PROC}}/{path} w"
+    # Each of these rules matches the paths that first differ from _CGROUPS at one letter.
+    for index, letter in enumerate(_CGROUPS):
+        if letter != "/":
+            yield f"deny /sys/{_CGROUPS[:index]}[^{letter}]*/** wklx"
 
 
 def is_on() -> bool:

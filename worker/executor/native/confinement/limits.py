@@ -80,8 +80,8 @@ def limits_of(spec: TaskSpec, host: Host, disks: Mapping[str, tuple[int, int]]) 
 
 
 def _memory(requirements: ResourceRequirements, options: RunOptions, host: Host) -> dict[str, Any]:
-    limit, swap = (requirements.limits or Resources()).memory_bytes, requirements.swap_bytes
-    total = options.memswap_limit or (2 * limit if swap is None else -1 if swap < 0 else limit + swap)
+    limit = (requirements.limits or Resources()).memory_bytes
+    total = options.memswap_limit or _memory_plus_swap(limit, requirements.swap_bytes)
     if 0 < limit < _LEAST_MEMORY:
         raise TaskError("the memory limit is too low: give at least 6 MiB")
     if total > 0 and not 0 < limit <= total:
@@ -89,7 +89,18 @@ def _memory(requirements: ResourceRequirements, options: RunOptions, host: Host)
     has_swap_limit = limit and "swap" in host.cgroup_features
     memory = _stated(limit=limit, swap=total if has_swap_limit else 0, disableOOMKiller=options.oom_kill_disable)
     swappiness = options.mem_swappiness or requirements.memory_swappiness
-    return memory if swappiness in (None, -1) else memory | {"swappiness": swappiness}
+    if swappiness not in (None, -1):
+        memory["swappiness"] = swappiness
+    return memory
+
+
+def _memory_plus_swap(memory: int, swap: int | None) -> int:
+    """Return the limit of both together in bytes, or -1 for unlimited swap."""
+    if swap is None:  # Docker's default: as much swap as memory
+        return 2 * memory
+    if swap < 0:
+        return -1
+    return memory + swap
 
 
 def _cpu(nano_cpus: int, options: RunOptions, host: Host) -> dict[str, Any]:

@@ -37,22 +37,34 @@ def default_filter(capabilities: frozenset[str], host: Host) -> dict[str, Any]:
     Only then do programs fall back to older calls. runc arranges this by itself, but crun does not.
     """
     architecture = _architecture(host)
-    allowed = _names(
-        *system_calls.ALWAYS.values(),
-        *(names for capability, names in system_calls.BY_CAPABILITY.items() if capability in capabilities),
-        system_calls.BY_ARCHITECTURE.get(architecture, ""),
-        system_calls.TRACING if host.kernel >= system_calls.SAFE_TRACING_KERNEL else "",
-    )
-    conditional = [*_argument_rules(), *(() if "clone" in allowed else _clone_rules(architecture))]
+    allowed = _allowed_calls(capabilities, host)
+    conditional = _argument_rules()
+    if "clone" not in allowed:
+        conditional += _clone_rules(architecture)
+
     known = _names(system_calls.NEVER, *system_calls.BY_CAPABILITY.values(), *system_calls.BY_ARCHITECTURE.values())
-    denied = known.difference(allowed, *(rule["names"] for rule in conditional))
-    abis = [f"SCMP_ARCH_{name}" for name in system_calls.ABIS.get(architecture, "").split()]
-    return {
-        "defaultAction": "SCMP_ACT_ERRNO",
-        "defaultErrnoRet": errno.ENOSYS,
-        **({"architectures": abis} if abis else {}),
-        "syscalls": [{"names": sorted(allowed), **_ALLOWED}, {"names": sorted(denied), **_DENIED}, *conditional],
-    }
+    denied = known - allowed
+    for rule in conditional:
+        denied -= set(rule["names"])
+
+    result: dict[str, Any] = {"defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": errno.ENOSYS}
+    abis = system_calls.ABIS.get(architecture, "").split()
+    if abis:
+        result["architectures"] = [f"SCMP_ARCH_{name}" for name in abis]
+    result["syscalls"] = [{"names": sorted(allowed), **_ALLOWED}, {"names": sorted(denied), **_DENIED}, *conditional]
+    return result
+
+
+def _allowed_calls(capabilities: frozenset[str], host: Host) -> set[str]:
+    """Return the system calls that are allowed with any arguments."""
+    allowed = _names(*system_calls.ALWAYS.values())
+    allowed |= _names(system_calls.BY_ARCHITECTURE.get(_architecture(host), ""))
+    for capability, names in system_calls.BY_CAPABILITY.items():
+        if capability in capabilities:
+            allowed |= _names(names)
+    if host.kernel >= system_calls.SAFE_TRACING_KERNEL:
+        allowed |= _names(system_calls.TRACING)
+    return allowed
 
 
 def _names(*texts: str) -> set[str]:

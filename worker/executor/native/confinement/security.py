@@ -1,6 +1,6 @@
 """Decides a task's capabilities and profiles, from its privileges and its security options."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from core.model import ContainerSpec, Privileges, RunOptions
@@ -38,23 +38,51 @@ class Security(NamedTuple):
 
 
 def security_of(spec: ContainerSpec, host: Host) -> Security:
-    """Raises TaskError if this host cannot apply a setting."""
-    options, privileges = spec.run_options or RunOptions(), spec.privileges or Privileges()
-    given = {key: value or "true" for key, _, value in (text.partition("=") for text in options.security_opt)}
-    if privileges.seccomp == "custom":
-        seccomp = privileges.seccomp
-    else:
-        seccomp = UNCONFINED if options.privileged or privileges.seccomp == UNCONFINED else BUILTIN
-    apparmor = UNCONFINED if options.privileged or privileges.apparmor == "disabled" else ""
+    """Return the task's confinement, in which `security_opt` overrides the other settings.
+
+    Raises TaskError if this host cannot apply a setting.
+    """
+    options = spec.run_options or RunOptions()
+    privileges = spec.privileges or Privileges()
+    given = _parse_security_options(options.security_opt)
     return Security(
         capabilities=host.capabilities if options.privileged else _capabilities(spec, host),
-        seccomp=given.get("seccomp", seccomp),
+        seccomp=given.get("seccomp", _default_seccomp(options, privileges)),
         seccomp_profile=given.get("seccomp", privileges.seccomp_profile.decode(errors="replace")),
-        apparmor=_apparmor(given.get("apparmor", apparmor), host),
-        no_new_privileges=given.get("no-new-privileges", "true" if privileges.no_new_privileges else "") == "true",
+        apparmor=_apparmor(given.get("apparmor", _default_apparmor(options, privileges)), host),
+        no_new_privileges=_is_on(given, "no-new-privileges", default=privileges.no_new_privileges),
         protects_system_paths=not options.privileged and "systempaths" not in given,
-        writable_cgroups=given.get("writable-cgroups", "true" if options.privileged else "") == "true",
+        writable_cgroups=_is_on(given, "writable-cgroups", default=options.privileged),
     )
+
+
+def _parse_security_options(texts: Iterable[str]) -> dict[str, str]:
+    """Return the values of `KEY=VALUE` options by key. An option without a value is "true"."""
+    values = {}
+    for text in texts:
+        key, _, value = text.partition("=")
+        values[key] = value or "true"
+    return values
+
+
+def _is_on(given: Mapping[str, str], key: str, default: bool) -> bool:
+    if key in given:
+        return given[key] == "true"
+    return default
+
+
+def _default_seccomp(options: RunOptions, privileges: Privileges) -> str:
+    if privileges.seccomp == "custom":
+        return privileges.seccomp
+    if options.privileged or privileges.seccomp == UNCONFINED:
+        return UNCONFINED
+    return BUILTIN
+
+
+def _default_apparmor(options: RunOptions, privileges: Privileges) -> str:
+    if options.privileged or privileges.apparmor == "disabled":
+        return UNCONFINED
+    return APPARMOR_PROFILE
 
 
 def _capabilities(spec: ContainerSpec, host: Host) -> frozenset[str]:

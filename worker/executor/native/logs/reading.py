@@ -40,27 +40,38 @@ async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerato
 
 async def read_files(log: Path, tail: int, until: "asyncio.Future[Any] | None") -> AsyncGenerator[list[LogEntry], None]:
     """Yield the last `tail` lines, or all if it is negative. With `until`, yield new lines until that is done."""
-    files, parser = deque[LogFile](), Parser()
+    files = deque[LogFile]()
+    parser = Parser()
     try:
         files.extend(open_files(log))
-        sizes = {file.number: file.size() for file in files}
-        start, position = await asyncio.to_thread(_find_tail, list(files), sizes, tail) if tail >= 0 else (0, 0)
-        for _ in range(start):
-            files.popleft().file.close()
+        initial_sizes = {file.number: file.size() for file in files}
+        position = 0
+        if tail >= 0:
+            skipped_files, position = await asyncio.to_thread(_find_tail, list(files), initial_sizes, tail)
+            for _ in range(skipped_files):
+                files.popleft().file.close()
+        follows = until is not None
         pause = _FIRST_PAUSE
         while True:
-            # conmon has closed a file that has a successor, so the size is read after these two facts.
+            # A file is complete once the container has ended or a newer file exists. Check both before reading its
+            # size, so that no last lines are missed.
             has_ended = until is None or until.done()
-            if until is not None:
-                files.extend(open_files(log, files[-1].number + 1 if files else 0) if len(files) < 2 else ())
-            end = 0 if not files else files[0].size() if until or len(files) > 1 else sizes[files[0].number]
+            if follows and len(files) < 2:
+                next_number = files[-1].number + 1 if files else 0
+                files.extend(open_files(log, next_number))
+            end = _end_of_first_file(files, initial_sizes, follows)
             while position < end:
                 data = await asyncio.to_thread(os.pread, files[0].file.fileno(), min(_CHUNK, end - position), position)
-                position, pause = position + len(data) if data else end, _FIRST_PAUSE
+                if data:
+                    position += len(data)
+                else:  # the file was truncated
+                    position = end
+                pause = _FIRST_PAUSE
                 yield parser.feed(data)
             if len(files) > 1:
-                finished, position = files.popleft(), 0
+                finished = files.popleft()
                 finished.file.close()
+                position = 0
                 if files[0].number > finished.number + 1:
                     yield [*parser.finish(), LogEntry(time.time_ns(), True, MISSING)]
             elif until is None or has_ended:
@@ -72,6 +83,15 @@ async def read_files(log: Path, tail: int, until: "asyncio.Future[Any] | None") 
     finally:
         for file in files:
             file.file.close()
+
+
+def _end_of_first_file(files: Sequence[LogFile], initial_sizes: dict[int, int], follows: bool) -> int:
+    """Return the position up to which to read. Only a reader that follows the log gets the last file's new output."""
+    if not files:
+        return 0
+    if follows or len(files) > 1:
+        return files[0].size()
+    return initial_sizes[files[0].number]
 
 
 def _find_tail(files: Sequence[LogFile], sizes: dict[int, int], lines: int) -> tuple[int, int]:

@@ -5,23 +5,33 @@ from typing import NamedTuple
 
 from worker.volumes.interfaces import VolumeError
 
+
+class _Flag(NamedTuple):
+    """A flag of mount(2), with its words in the option `o`."""
+
+    set_by: str
+    cleared_by: str | None
+    bits: int
+
+
 REMOUNT, BIND, RECURSIVE = 1 << 5, 1 << 12, 1 << 14
 _FLAGS = (
-    ("ro", "rw", 1 << 0),
-    ("nosuid", "suid", 1 << 1),
-    ("nodev", "dev", 1 << 2),
-    ("noexec", "exec", 1 << 3),
-    ("sync", "async", 1 << 4),
-    ("mand", "nomand", 1 << 6),
-    ("dirsync", None, 1 << 7),
-    ("noatime", "atime", 1 << 10),
-    ("nodiratime", "diratime", 1 << 11),
-    ("bind", None, BIND),
-    ("rbind", None, BIND | RECURSIVE),
-    ("relatime", "norelatime", 1 << 21),
-    ("strictatime", "nostrictatime", 1 << 24),
+    _Flag("ro", "rw", 1 << 0),
+    _Flag("nosuid", "suid", 1 << 1),
+    _Flag("nodev", "dev", 1 << 2),
+    _Flag("noexec", "exec", 1 << 3),
+    _Flag("sync", "async", 1 << 4),
+    _Flag("mand", "nomand", 1 << 6),
+    _Flag("dirsync", None, 1 << 7),
+    _Flag("noatime", "atime", 1 << 10),
+    _Flag("nodiratime", "diratime", 1 << 11),
+    _Flag("bind", None, BIND),
+    _Flag("rbind", None, BIND | RECURSIVE),
+    _Flag("relatime", "norelatime", 1 << 21),
+    _Flag("strictatime", "nostrictatime", 1 << 24),
 )
-"""The word that sets flags of mount(2), the word that clears them, and the flags."""
+_BITS_TO_SET = {flag.set_by: flag.bits for flag in _FLAGS}
+_BITS_TO_CLEAR = {flag.cleared_by: flag.bits for flag in _FLAGS if flag.cleared_by}
 _WITHOUT_EFFECT = ("", "defaults", "private", "rprivate", "shared", "rshared", "slave", "rslave")
 """A container gets a private copy of the mount in any case."""
 _NETWORK_TYPES = ("nfs", "nfs4", "cifs")
@@ -50,19 +60,29 @@ class DeviceMount(NamedTuple):
 
 
 def device_mount(options: Mapping[str, str]) -> DeviceMount | None:
-    """Return None for a plain volume. Raises VolumeError, without the value of `o`."""
+    """Return the mount that the options describe, or None for a plain volume. Raises VolumeError."""
     if not options:
         return None
-    if unknown := sorted(options.keys() - _KEYS):
-        raise VolumeError(f"invalid driver option {unknown[0]!r}: the native executor knows type, device and o")
-    if missing := [key for key in ("device", "type") if key not in options]:
-        raise VolumeError(f"the driver option {missing[0]!r} is missing: give both type and device")
-    if any("\0" in value for value in options.values()):
-        raise VolumeError("a driver option contains a null byte")
-    flags, data = 0, []
+    _check(options)
+    flags = 0
+    data = []
     for word in options.get("o", "").split(","):
-        if known := next((row for row in _FLAGS if word in row), None):
-            flags = flags | known[2] if word == known[0] else flags & ~known[2]
+        if word in _BITS_TO_SET:
+            flags |= _BITS_TO_SET[word]
+        elif word in _BITS_TO_CLEAR:
+            flags &= ~_BITS_TO_CLEAR[word]
         elif word not in _WITHOUT_EFFECT:
             data.append(word)
     return DeviceMount(options["type"], options["device"], flags, tuple(data))
+
+
+def _check(options: Mapping[str, str]) -> None:
+    """Raise VolumeError for invalid options. The error quotes no value, because `o` may contain a password."""
+    for key in sorted(options):
+        if key not in _KEYS:
+            raise VolumeError(f"invalid driver option {key!r}: the native executor knows type, device and o")
+    for key in ("device", "type"):
+        if key not in options:
+            raise VolumeError(f"the driver option {key!r} is missing: give both type and device")
+    if any("\0" in value for value in options.values()):
+        raise VolumeError("a driver option contains a null byte")

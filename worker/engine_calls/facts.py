@@ -43,20 +43,35 @@ async def _facts(engine: LocalEngine, task: Task) -> ContainerFacts:
         name = quote(engine_name(task.spec.container.image), safe="/:@")
         image = await _inspect(engine, f"/images/{name}/json")
         return ContainerFacts(lacks_image=image is None)
-    state, check = container["State"], container["Config"].get("Healthcheck") or {}
-    test, last = check.get("Test") or [], decisive_check(state, check)
-    facts = ContainerFacts(
-        is_running=state["Running"],
-        health_test=[] if test[:1] == ["NONE"] else test,
-        failed_checks=state["Health"]["FailingStreak"] if last else 0,
-        last_check=HealthResult(exit_code=last["ExitCode"], output=last["Output"]) if last else None,
-    )
-    if state["Running"] and (targets := _targets(task)):
-        facts.run_time = int((time.time() - datetime.fromisoformat(state["StartedAt"]).timestamp()) * SECOND)
-        sockets = await asyncio.to_thread(_sockets, state["Pid"], targets)
-        facts.has_sockets = sockets is not None
-        facts.sockets.extend(sockets or ())
+    state = container["State"]
+    facts = ContainerFacts(is_running=state["Running"])
+    _add_health(facts, state, container["Config"].get("Healthcheck") or {})
+    if state["Running"]:
+        await _add_sockets(facts, state, task)
     return facts
+
+
+def _add_health(facts: ContainerFacts, state: Mapping[str, Any], check: Mapping[str, Any]) -> None:
+    """Add the health check's command and its result, if the container has them."""
+    test = check.get("Test")
+    if test and test[0] != "NONE":
+        facts.health_test.extend(test)
+    result = decisive_check(state, check)
+    if result:
+        facts.failed_checks = state["Health"]["FailingStreak"]
+        facts.last_check.CopyFrom(HealthResult(exit_code=result["ExitCode"], output=result["Output"]))
+
+
+async def _add_sockets(facts: ContainerFacts, state: Mapping[str, Any], task: Task) -> None:
+    """Add a running container's sockets and run time, if a published port or a route leads to it."""
+    targets = _targets(task)
+    if not targets:
+        return
+    started_at = datetime.fromisoformat(state["StartedAt"]).timestamp()
+    facts.run_time = int((time.time() - started_at) * SECOND)
+    sockets = await asyncio.to_thread(_sockets, state["Pid"], targets)
+    facts.has_sockets = sockets is not None
+    facts.sockets.extend(sockets or ())
 
 
 async def _inspect(engine: LocalEngine, path: str) -> Mapping[str, Any] | None:

@@ -128,26 +128,50 @@ class ReadinessCheck:
         return None
 
     async def _request(self, method: str, address: str, route: Route) -> int | None:
-        host, family = route.host.replace("*", "www"), socket.AF_INET6 if ":" in address else socket.AF_INET
+        host = route.host.replace("*", "www")
+        reader, writer = await self._connect(address, route, host)
+        try:
+            writer.write(_http_request(method, route, host))
+            return await _read_status(reader)
+        finally:
+            writer.close()
+
+    async def _connect(
+        self, address: str, route: Route, host: str
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Connect to the route's port from inside the task's network namespace."""
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
         with await asyncio.to_thread(call_inside, self._pid, lambda: socket.socket(family)) as sock:
             sock.setblocking(False)
             await asyncio.get_running_loop().sock_connect(sock, (address, route.port))
-            context = _without_verification() if route.protocol == HTTPS else None
-            reader, writer = await asyncio.open_connection(
-                sock=sock.dup(), ssl=context, server_hostname=context and host
-            )
-        try:
-            # Without the router's headers, many applications would only redirect to HTTPS.
-            writer.write(
-                f"{method} {route.path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: pyswarm-ready\r\nAccept: */*\r\n"
-                f"X-Forwarded-Proto: {'http' if route.tls == OFF else 'https'}\r\nConnection: close\r\n\r\n".encode()
-            )
-            with suppress(asyncio.IncompleteReadError):
-                match = _STATUS_LINE.match(await reader.readexactly(len("HTTP/1.1 200")))
-                return int(match[1]) if match else None
-            return None
-        finally:
-            writer.close()
+            if route.protocol == HTTPS:
+                context = _without_verification()
+                return await asyncio.open_connection(sock=sock.dup(), ssl=context, server_hostname=host)
+            return await asyncio.open_connection(sock=sock.dup())
+
+
+def _http_request(method: str, route: Route, host: str) -> bytes:
+    scheme = "http" if route.tls == OFF else "https"
+    return (
+        f"{method} {route.path} HTTP/1.1\r\n"
+        f"Host: {host}\r\n"
+        "User-Agent: pyswarm-ready\r\n"
+        "Accept: */*\r\n"
+        # Without the router's header, many applications would only redirect to HTTPS.
+        f"X-Forwarded-Proto: {scheme}\r\n"
+        "Connection: close\r\n"
+        "\r\n"
+    ).encode()
+
+
+async def _read_status(reader: asyncio.StreamReader) -> int | None:
+    """Return the status of a response, or None if the connection ends early or does not carry HTTP."""
+    try:
+        start = await reader.readexactly(len("HTTP/1.1 200"))
+    except asyncio.IncompleteReadError:
+        return None
+    match = _STATUS_LINE.match(start)
+    return int(match[1]) if match else None
 
 
 def _pause(age: float, longest: float) -> float:

@@ -18,6 +18,8 @@ from pyswarm.tools.dev.network import Switch
 from pyswarm.tools.dev.shell import LabError
 
 _SUBNET = IPv4Network("10.213.77.0/24")
+_FIRST_HOST_NUMBER = 11
+"""The position of the first host's address in the subnet."""
 _SMALLEST_DISK = 256 << 20
 _REQUIRED = {"ip": "iproute2", "nsenter": "util-linux", "unshare": "util-linux"}
 _FOR_ENGINE = {"dockerd": "docker.io", "docker": "docker.io or docker-cli"}
@@ -103,19 +105,10 @@ class Lab:
         With `disk_size`, each has a file system of this many bytes, for `Host.cut_power`.
         """
         names = host_names(managers, workers)
-        native = {*native, *(host.name for host in self.hosts if host.native)}
-        if missing := missing_packages(engine=not native.issuperset(names), native=bool(native)):
-            raise LabError(f"packages are missing: apt-get install {' '.join(missing)}")
-        if self.hosts and [host.name for host in self.hosts] != names:
-            raise LabError("the lab has a different set of hosts; remove its hosts with `pyswarm dev down`")
-        if unknown := sorted(set(hardened) - set(names)):
-            raise LabError(f"there is no host {unknown[0]!r} to harden; the hosts are {', '.join(names)}")
-        if unknown := sorted(native - set(names)):
-            raise LabError(f"there is no host {unknown[0]!r} to make native; the hosts are {', '.join(names)}")
-        if disk_size and disk_size < _SMALLEST_DISK:
-            raise LabError("a host's file system needs at least 256M")
-        self.config.root.mkdir(parents=True, exist_ok=True, mode=0o711)
-        self._inventory.write_text(json.dumps([(n, str(self.config.subnet[11 + i])) for i, n in enumerate(names)]))
+        already_native = {host.name for host in self.hosts if host.native}
+        native = already_native.union(native)
+        self._check_request(names, set(hardened), native, disk_size)
+        self._write_inventory(names)
         self._switch.up()
         hosts = self.hosts
         for name in hardened:
@@ -127,12 +120,7 @@ class Lab:
             if disk_size:
                 host.give_disk(disk_size)
             host.boot()
-        saved = image.saved_by_engine()
-        report(f"loading {image.IMAGE}" + ("" if saved else ", built from busybox-static,") + " into every host")
-        for host in hosts:
-            if not host.native:
-                host.wait_for_engine()
-            host.load_image(saved)
+        _load_image(hosts, report)
         return hosts
 
     def down(self) -> None:
@@ -146,9 +134,45 @@ class Lab:
         self._switch.down()
         shutil.rmtree(self.config.root, ignore_errors=True)
 
+    def _check_request(self, names: list[str], hardened: set[str], native: set[str], disk_size: int) -> None:
+        """Raise LabError if `up` cannot create these hosts."""
+        needs_engine = not native.issuperset(names)
+        missing = missing_packages(engine=needs_engine, native=bool(native))
+        if missing:
+            raise LabError(f"packages are missing: apt-get install {' '.join(missing)}")
+        existing = [host.name for host in self.hosts]
+        if existing and existing != names:
+            raise LabError("the lab has a different set of hosts; remove its hosts with `pyswarm dev down`")
+        _check_chosen_hosts(hardened, names, "to harden")
+        _check_chosen_hosts(native, names, "to make native")
+        if disk_size and disk_size < _SMALLEST_DISK:
+            raise LabError("a host's file system needs at least 256M")
+
+    def _write_inventory(self, names: list[str]) -> None:
+        """Give each host an address, and store the list."""
+        self.config.root.mkdir(parents=True, exist_ok=True, mode=0o711)
+        rows = [(name, str(self.config.subnet[number])) for number, name in enumerate(names, _FIRST_HOST_NUMBER)]
+        self._inventory.write_text(json.dumps(rows))
+
     def _host(self, name: str, address: str) -> Host:
         return Host(self.config.root / name, HostCgroup(self.config.name, name), self._switch, name, address)
 
     @property
     def _inventory(self) -> Path:
         return self.config.root / "hosts.json"
+
+
+def _check_chosen_hosts(chosen: set[str], names: list[str], purpose: str) -> None:
+    for name in sorted(chosen):
+        if name not in names:
+            raise LabError(f"there is no host {name!r} {purpose}; the hosts are {', '.join(names)}")
+
+
+def _load_image(hosts: list[Host], report: Callable[[str], None]) -> None:
+    saved = image.saved_by_engine()
+    origin = "" if saved else ", built from busybox-static,"
+    report(f"loading {image.IMAGE}{origin} into every host")
+    for host in hosts:
+        if not host.native:
+            host.wait_for_engine()
+        host.load_image(saved)

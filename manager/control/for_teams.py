@@ -2,17 +2,21 @@
 
 Each reference is resolved among the objects that the user sees, and only its id is passed on. So foreign objects are
 not found, by name, id or prefix. The leader checks what a spec contains.
+
+Every call is written out with all its parameters. So mypy fails if `ControlApi` gets a call or a parameter that is
+missing here, and ruff fails if a parameter is not used.
 """
 
 import hashlib
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from core.errors import NotFound, PermissionDenied
 from core.model import (
     Cluster,
+    Config,
     Explanation,
     Image,
     ImageSpec,
@@ -24,6 +28,7 @@ from core.model import (
     Release,
     ReleaseRequest,
     ReleaseResult,
+    Secret,
     SecretOrConfigKind,
     SecretOrConfigSpec,
     SecretSpec,
@@ -31,6 +36,7 @@ from core.model import (
     ServiceSpec,
     StoreObject,
     Task,
+    UpdateOrder,
     Volume,
     VolumeAction,
     VolumeCommand,
@@ -41,6 +47,7 @@ from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.settings.label_families import quoted
 from core.settings.labels import STACK_RECORD
 from core.settings.teams import Access, owns, stack_of
+from manager.control.admin_calls import AdminCalls, AdminsOnly
 from manager.control.api import ControlApi, Filters, K, State
 from manager.control.cluster import read_cluster
 from manager.control.filters import services_named_by
@@ -57,22 +64,23 @@ from manager.teams.rights import Rights
 from manager.teams.visible import Views, Visible
 
 T = TypeVar("T", bound=StoreObject)
+Owned = TypeVar("Owned", bound=Service | Secret | Config | Network | Volume | Image)
+"""An object that belongs to a team by its name."""
 
 _SUBJECTS = (SubjectKind.NODE, SubjectKind.VOLUME, SubjectKind.IMAGE, SubjectKind.STACK, SubjectKind.TEAM)
 _NAME_RULE = "An object's name must begin with its stack and _, an image's with its stack and /. "
 _ACTIONS = (
-    *(VolumeAction.UPDATE, VolumeAction.MOVE, VolumeAction.CANCEL),
-    *(VolumeAction.BACKUP, VolumeAction.RESTORE, VolumeAction.REMOVE),
+    VolumeAction.UPDATE,
+    VolumeAction.MOVE,
+    VolumeAction.CANCEL,
+    VolumeAction.BACKUP,
+    VolumeAction.RESTORE,
+    VolumeAction.REMOVE,
 )
 
 
-class AdminsOnly(PermissionDenied):
-    def __init__(self, what: str) -> None:
-        super().__init__(f"only admins may {what}")
-
-
-class TeamControl:
-    """Has a part of `ControlApi`; all other calls raise PermissionDenied.
+class TeamControl(AdminCalls):
+    """Implements `ControlApi` with a user's rights. The inherited calls raise PermissionDenied.
 
     The user sees the teams in which it has at least the role `least`. So a request for deployers cannot use the objects
     of a team in which the user is a viewer. `on_change` gets the name of each changed or refused object.
@@ -96,81 +104,107 @@ class TeamControl:
         self._views = views
         self._on_change = on_change
 
-    def __getattr__(self, name: str) -> Any:
-        if name in ("check_kind", "check_router_image", "complete_since"):
-            return getattr(self._control, name)
-        raise AdminsOnly("do this")
-
     @property
     def visible(self) -> Visible:
         """Return the part of this manager's store that the user may see, without a read barrier."""
         return self._views.of(self._store, self._rights)
 
-    def require(self, *names: str) -> None:
-        """Raise PermissionDenied unless the user may change the objects with these names."""
-        for name in names:
-            if self._rights.role_for(name) < Access.DEPLOYER:
-                self._on_change(name)
-                raise self._refusal(name)
+    def require(self, name: str) -> None:
+        """Raise PermissionDenied unless the user may change the object with this name."""
+        if self._rights.role_for(name) < Access.DEPLOYER:
+            self._on_change(name)
+            raise self._refusal(name)
+
+    async def check_kind(self, kind: Kind) -> None:
+        await self._control.check_kind(kind)
+
+    async def check_router_image(self) -> None:
+        await self._control.check_router_image()
+
+    async def complete_since(self, selectors: Sequence[Selector]) -> int:
+        return await self._control.complete_since(selectors)
 
     async def read_state(self) -> State:
         _, now = await self._control.read_state()
         return State(self.visible.view, now)
 
     async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
-        candidates, matches = select((await self.read_state()).view, kind, filters)
-        return list(map(_public, filter(matches, candidates)))
+        view, _ = await self.read_state()
+        candidates, matches = select(view, kind, filters)
+        return [_public(item) for item in filter(matches, candidates)]
 
     async def get_object(self, kind: type[K], ref: str) -> K:
         return _public(await self._find(lambda view: lookup(view, kind, ref)))
 
     async def get_cluster(self) -> Cluster:
-        return read_cluster((await self.read_state()).view)
+        view, _ = await self.read_state()
+        return read_cluster(view)
 
     async def list_nodes(self, filters: Filters) -> list[Node]:
         return self._shown(await self._control.list_nodes(filters))
 
     async def get_node(self, ref: str) -> Node:
-        return self._shown([await self._control.get_node(ref)])[0]
+        node = await self._control.get_node(ref)
+        return self._shown([node])[0]
 
     async def list_tasks(self, filters: Filters) -> list[Task]:
         return await self.list_objects(Task, filters)
 
     async def list_services(self, filters: Filters) -> list[tuple[Service, TaskCounts]]:
         ids = [service.id for service in await self.list_objects(Service, filters)]
-        found = await self._control.list_services({"id": ids}) if ids else []
-        return [(shown, counts) for service, counts in found for shown in self._shown([service])]
+        if not ids:  # an empty filter would match all services
+            return []
+        found = []
+        for service, counts in await self._control.list_services({"id": ids}):
+            shown = self.visible.shown(service)
+            if shown is not None:
+                found.append((shown, counts))
+        return found
 
     async def get_service(self, ref: str) -> Service:
-        return self._shown([await self._control.get_service(await self._service_id(ref))])[0]
+        service = await self._control.get_service(await self._service_id(ref))
+        return self._shown([service])[0]
 
     async def service_statuses(self, filters: Filters) -> list[tuple[Service, ServiceStatus]]:
-        ids = [service.id for service in services_named_by((await self.read_state()).view, filters)]
-        return [
-            (shown, replace(status, findings=tuple(self._own(status.findings))))
-            for service, status in (await self._control.service_statuses({"service": ids}) if ids else ())
-            for shown in self._shown([service])
-        ]
+        view, _ = await self.read_state()
+        ids = [service.id for service in services_named_by(view, filters)]
+        if not ids:  # an empty filter would match all services
+            return []
+        found = []
+        for service, status in await self._control.service_statuses({"service": ids}):
+            shown = self.visible.shown(service)
+            if shown is not None:
+                findings = tuple(self._own(status.findings))
+                found.append((shown, replace(status, findings=findings)))
+        return found
 
-    async def service_findings(self, ref: str, *reports: Any) -> list[Finding]:
-        return self._own(await self._control.service_findings(await self._service_id(ref), *reports))
+    async def service_findings(
+        self, ref: str, routing: RoutingStatus = NO_REPORTS, autoscaling: Sequence[AutoscaleStatus] = ()
+    ) -> list[Finding]:
+        own_id = await self._service_id(ref)
+        return self._own(await self._control.service_findings(own_id, routing, autoscaling))
 
     async def task_findings(self, ref: str) -> list[Finding]:
         task = await self._find(lambda view: find_newest_task(view, ref))
         return self._own(await self._control.task_findings(task.id))
 
     async def object_findings(self) -> list[Finding]:
-        found = of_objects(*await self.read_state())
+        view, now = await self.read_state()
+        found = of_objects(view, now)
         return self._own(item for item in found if item.subject and item.subject.kind in _SUBJECTS)
 
-    async def risks(self, managers: Sequence[Node]) -> list[Finding]:
-        return await self._control.risks(managers, (await self.read_state()).view)
+    async def risks(self, managers: Sequence[Node], own: View | None = None) -> list[Finding]:
+        if own is not None:
+            raise AdminsOnly("choose whose risks are shown")
+        view, _ = await self.read_state()
+        return await self._control.risks(managers, view)
 
     async def explain_service(self, ref: str) -> Explanation:
         return await self._control.explain_service(await self._service_id(ref))
 
     async def explain_task(self, ref: str) -> Explanation:
-        return await self._control.explain_task((await self._find(lambda view: find_newest_task(view, ref))).id)
+        task = await self._find(lambda view: find_newest_task(view, ref))
+        return await self._control.explain_task(task.id)
 
     async def routing_status(self, service_ids: list[str]) -> RoutingStatus:
         ids = list(filter(self.visible.view.service, service_ids))
@@ -187,7 +221,8 @@ class TeamControl:
     async def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
         async with aclosing(self._control.watch(selectors, after)) as stream:
             async for changes in stream:
-                if (own := self._own_changes(changes)).events:
+                own = self._own_changes(changes)
+                if own.events:
                     yield own
 
     async def logs(
@@ -199,47 +234,68 @@ class TeamControl:
         # The details of a line can have variables, by the log driver's option `env`.
         may_see = all(map(self._is_deployer, services)) and all(map(self._is_deployer, tasks))
         options = replace(options, details=options.details and may_see)
-        ids = [service.id for service in services], [task.id for task in tasks]
-        async with aclosing(self._control.logs(*ids, options)) as batches:
+        service_ids = [service.id for service in services]
+        task_ids = [task.id for task in tasks]
+        async with aclosing(self._control.logs(service_ids, task_ids, options)) as batches:
             async for batch in batches:
                 yield batch
 
-    async def create_service(self, spec: ServiceSpec, *more: Any) -> Service:
+    async def create_service(
+        self, spec: ServiceSpec, request_id: bytes, by: str = "", with_stack: bool = False
+    ) -> Service:
         self.require(spec.name)
-        return await self._control.create_service(spec, *more)
+        return await self._control.create_service(spec, request_id, by, with_stack)
 
     async def dry_run_service(self, spec: ServiceSpec) -> Explanation:
         self.require(spec.name)
         return await self._control.dry_run_service(spec)
 
-    async def update_service(self, service_id: str, version: int, spec: ServiceSpec, *more: Any) -> Service:
+    async def update_service(
+        self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
+    ) -> Service:
         own_id = await self._changed_id(Service, service_id)
         self.require(spec.name)
-        return await self._control.update_service(own_id, version, spec, *more)
+        return await self._control.update_service(own_id, version, spec, by, with_stack)
 
-    async def rollback_service(self, service_id: str, *more: Any) -> Service:
-        return await self._control.rollback_service(await self._changed_id(Service, service_id), *more)
+    async def rollback_service(self, service_id: str, version: int, by: str = "", with_stack: bool = False) -> Service:
+        own_id = await self._changed_id(Service, service_id)
+        return await self._control.rollback_service(own_id, version, by, with_stack)
 
     async def promote_service(self, ref: str, by: str = "") -> Service:
-        return await self._control.promote_service(await self._changed_id(Service, ref), by)
+        own_id = await self._changed_id(Service, ref)
+        return await self._control.promote_service(own_id, by)
 
-    async def rebalance_service(self, ref: str, *more: Any) -> Service:
-        return await self._control.rebalance_service(await self._changed_id(Service, ref), *more)
+    async def rebalance_service(self, ref: str, max_unavailable: int, order: UpdateOrder) -> Service:
+        own_id = await self._changed_id(Service, ref)
+        return await self._control.rebalance_service(own_id, max_unavailable, order)
 
     async def remove_service(self, ref: str, by: str = "") -> None:
-        await self._control.remove_service(await self._changed_id(Service, ref), by)
+        own_id = await self._changed_id(Service, ref)
+        await self._control.remove_service(own_id, by)
 
     async def check_stack_routes(
         self, specs: Sequence[ServiceSpec], removed: Sequence[str], secrets: Sequence[SecretSpec]
     ) -> None:
-        self.require(*(spec.name for spec in specs), *removed, *(spec.name for spec in secrets))
+        for spec in specs:
+            self.require(spec.name)
+        for name in removed:
+            self.require(name)
+        for secret in secrets:
+            self.require(secret.name)
         await self._control.check_stack_routes(specs, removed, secrets)
 
     async def submit_release(self, request: ReleaseRequest, request_id: bytes, dry_run: bool = False) -> ReleaseResult:
         self._require_stack(request.stack)
-        for specs in ([item.spec for item in request.services], request.networks, request.secrets, request.configs):
-            self.require(*(spec.name for spec in specs))
-        _refuse_record(*(spec.name for spec in request.configs))
+        for service in request.services:
+            self.require(service.spec.name)
+        for network in request.networks:
+            self.require(network.name)
+        for secret in request.secrets:
+            self.require(secret.name)
+        for config in request.configs:
+            self.require(config.name)
+        for config in request.configs:
+            _refuse_record(config.name)
         own_id = hashlib.sha256(self._user_id.encode() + request_id).digest()  # a client chooses `request_id`
         return await self._control.submit_release(request, own_id, dry_run)
 
@@ -253,24 +309,38 @@ class TeamControl:
         return await self._control.create_secret_or_config(spec, request_id)
 
     async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
-        await self._control.update_secret_or_config(await self._changed_id(kind_of(spec), item_id), version, spec)
+        own_id = await self._changed_id(kind_of(spec), item_id)
+        await self._control.update_secret_or_config(own_id, version, spec)
 
     async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:
-        return await self._control.has_data(kind, await self._changed_id(kind, ref), data)
+        own_id = await self._changed_id(kind, ref)
+        return await self._control.has_data(kind, own_id, data)
 
-    async def add_secret_or_config_version(self, kind: SecretOrConfigKind, ref: str, *more: Any, **named: Any) -> str:
-        _refuse_record((await self.get_object(kind, ref)).spec.name)
-        return await self._control.add_secret_or_config_version(kind, await self._changed_id(kind, ref), *more, **named)
+    async def add_secret_or_config_version(
+        self,
+        kind: SecretOrConfigKind,
+        ref: str,
+        data: bytes,
+        request_id: bytes,
+        keep_services: bool = False,
+        by: str = "",
+    ) -> str:
+        item = await self.get_object(kind, ref)
+        _refuse_record(item.spec.name)
+        own_id = await self._changed_id(kind, ref)
+        return await self._control.add_secret_or_config_version(kind, own_id, data, request_id, keep_services, by)
 
     async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
-        await self._control.remove_secret_or_config(kind, await self._changed_id(kind, ref))
+        own_id = await self._changed_id(kind, ref)
+        await self._control.remove_secret_or_config(kind, own_id)
 
     async def create_network(self, spec: NetworkSpec, request_id: bytes) -> Network:
         self.require(spec.name)
         return await self._control.create_network(spec, request_id)
 
     async def remove_network(self, ref: str) -> None:
-        await self._control.remove_network(await self._changed_id(Network, ref))
+        own_id = await self._changed_id(Network, ref)
+        await self._control.remove_network(own_id)
 
     async def command_volume(self, command: VolumeCommand) -> None:
         if command.action not in _ACTIONS or command.node_is_off:
@@ -280,7 +350,8 @@ class TeamControl:
             await self._changed_id(Volume, command.name)
         else:
             self.require(command.name)
-        self.require(*filter(None, [command.new_name]))
+        if command.new_name:
+            self.require(command.new_name)
         await self._control.command_volume(command)
 
     async def add_image(self, spec: ImageSpec, node_id: str) -> str:
@@ -288,11 +359,13 @@ class TeamControl:
         return await self._control.add_image(spec, node_id)
 
     async def tag_image(self, image_id: str, tag: str, labels: Mapping[str, str]) -> None:
-        await self._control.tag_image(await self._changed_id(Image, image_id), tag, labels)
+        own_id = await self._changed_id(Image, image_id)
+        await self._control.tag_image(own_id, tag, labels)
 
     async def remove_image(self, ref: str) -> None:
         image = await self._find(lambda view: find_image(view, ref))
-        await self._control.remove_image(await self._changed_id(Image, image.id))
+        own_id = await self._changed_id(Image, image.id)
+        await self._control.remove_image(own_id)
 
     async def _find(self, find: Callable[[View], T]) -> T:
         """Return what `find` finds. Raise PermissionDenied instead of NotFound if a lower role shows the object."""
@@ -308,12 +381,12 @@ class TeamControl:
     async def _service_id(self, ref: str) -> str:
         return (await self._find(lambda view: find_service(view, ref))).id
 
-    async def _changed_id(self, kind: Kind, ref: str) -> str:
+    async def _changed_id(self, kind: type[Owned], ref: str) -> str:
         """Return the id of an object that the user may change. Those that an admin shares are only visible."""
-        item: Any = await self._find(lambda view: lookup(view, kind, ref))
+        item = await self._find(lambda view: lookup(view, kind, ref))
         self.require(item.spec.name)
         self._on_change(item.spec.name)
-        return str(item.id)
+        return item.id
 
     def _require_stack(self, stack: str) -> None:
         if stack_of(stack) != stack:
@@ -322,8 +395,9 @@ class TeamControl:
             raise self._refusal(stack, rule="")
 
     def _refusal(self, name: str, rule: str = _NAME_RULE) -> PermissionDenied:
-        if team := next((team for team, _ in self._all_rights.teams if owns(team, stack_of(name))), None):
-            return PermissionDenied(f"you may only view {quoted(name)}: an admin can grant deployer:{team.name}")
+        for team, _ in self._all_rights.teams:
+            if owns(team, stack_of(name)):
+                return PermissionDenied(f"you may only view {quoted(name)}: an admin can grant deployer:{team.name}")
         return PermissionDenied(
             f"{quoted(name)} belongs to none of your teams: {self._choices}. {rule}An admin can add a stack with "
             "`pyswarm team update`"
@@ -343,13 +417,18 @@ class TeamControl:
         return own_findings(self._rights, findings)
 
     def _own_changes(self, changes: Changes) -> Changes:
-        shown = self.visible.shown
-        events = (Event(kind, item, old and shown(old)) for kind, new, old in changes.events if (item := shown(new)))
+        visible = self.visible
+        events = []
+        for kind, new, old in changes.events:
+            shown = visible.shown(new)
+            if shown is not None:
+                shown_old = None if old is None else visible.shown(old)
+                events.append(Event(kind, shown, shown_old))
         return Changes(changes.version, changes.at, tuple(events))
 
 
 def own_findings(rights: Rights, findings: Iterable[Finding]) -> list[Finding]:
-    """Return the findings about a user's own objects without what names those of others."""
+    """Return the findings about a user's own objects, without the names of other teams' services."""
     return [
         replace(finding, services=tuple(filter(rights.role_for, finding.services)))
         for finding in findings
@@ -357,9 +436,9 @@ def own_findings(rights: Rights, findings: Iterable[Finding]) -> list[Finding]:
     ]
 
 
-def _refuse_record(*names: str) -> None:
-    """Refuse the config whose specs an admin's `stack rollback` would deploy, also after the team's end."""
-    if any(name.lower().endswith(STACK_RECORD) for name in names):
+def _refuse_record(name: str) -> None:
+    """Refuse the config whose specs an admin's `stack rollback` would deploy, even after the team was removed."""
+    if name.lower().endswith(STACK_RECORD):
         raise AdminsOnly(
             "deploy or roll back a stack without a release: deploy it anew, and split it if it is too large"
         )

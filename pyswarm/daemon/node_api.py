@@ -20,16 +20,17 @@ from core.model import (
     NetworkReference,
     Volume,
 )
-from worker.images.store import BlobStore
+from worker.images.store import BlobStore, BlobWriter
 from worker.network import Attachment
 from worker.network.data_path import DataPath
 from worker.network.state import KnownNetwork
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from core.transport.streams import Stream
     from manager.control.api import ControlApi
     from manager.state.backup import BlobData
     from manager.state.store import View
-    from manager.streams.node_streams import Streams
+    from proto.streams_pb2 import StreamRequest
 
 __all__ = [
     "ATTACHMENT_LABEL",
@@ -38,6 +39,8 @@ __all__ = [
     "AttachRequest",
     "Attached",
     "Attachments",
+    "Blobs",
+    "Images",
     "InitRequest",
     "JoinRequest",
     "LocalImages",
@@ -45,6 +48,7 @@ __all__ = [
     "LocalState",
     "ManagerPeer",
     "NodeApi",
+    "NodeStreams",
     "NotInSwarm",
     "NotLocked",
     "NotManager",
@@ -195,11 +199,43 @@ class Attachments(Protocol):
         ...
 
 
-class LocalImages(Protocol):
-    store: BlobStore
+class Blobs(Protocol):
+    """The methods of `BlobStore` that the API's handlers use."""
+
+    def size(self, digest: str) -> int | None: ...
+
+    def touch(self, digest: str) -> bool: ...
+
+    def verify(self, digest: str) -> bool: ...
+
+    def chunks(self, digest: str) -> Iterator[bytes]: ...
+
+    def read(self, digest: str, limit: int) -> bytes: ...
+
+    def writer(self, digest: str, limit: int) -> BlobWriter: ...
+
+    async def write(self, digest: str, chunks: AsyncIterable[bytes], limit: int) -> None: ...
+
+
+class Images(Protocol):
+    @property
+    def store(self) -> Blobs: ...
 
     async def fetch(self, order: ImageOrder) -> None:
         """Bring the order's blobs into `store`. Raises Unavailable and ResourceExhausted."""
+        ...
+
+
+class LocalImages(Images, Protocol):
+    """`Images` with the whole store, for the daemon's own work."""
+
+    @property
+    def store(self) -> BlobStore: ...
+
+
+class NodeStreams(Protocol):
+    def open(self, node_id: str, request: StreamRequest) -> AbstractAsyncContextManager[Stream]:
+        """Open a stream to a node, and send `request`. For the errors, see `manager.streams.node_streams`."""
         ...
 
 
@@ -289,11 +325,11 @@ class NodeApi(Protocol):
         """Return this manager's copy of the cluster's state, which may lack the latest changes. None on a worker."""
         ...
 
-    def streams(self) -> Streams:
+    def streams(self) -> NodeStreams:
         """Return the manager's streams to nodes. Raises NotManager if this node is not a manager."""
         ...
 
-    def images(self) -> LocalImages:
+    def images(self) -> Images:
         """Return this node's blobs. Raises NotManager outside a cluster."""
         ...
 

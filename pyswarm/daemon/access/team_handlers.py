@@ -4,7 +4,6 @@ The engine gets only requests that are built anew here, so it cannot read one di
 """
 
 from dataclasses import replace
-from typing import Any, cast
 from urllib.parse import urlencode
 
 from aiohttp import web
@@ -33,11 +32,28 @@ from worker.engine_calls.allowed import Call
 from worker.engine_calls.local_engine import LocalEngine
 
 WHOLE_ENGINE: web.AppKey[LocalEngine] = web.AppKey("whole_engine")
+TEAM_CONTROL: web.RequestKey[TeamControl] = web.RequestKey("team_control")
 _PARAMETERS = (
-    *("stream", "stdin", "stdout", "stderr", "logs", "detachKeys", "follow", "since", "until", "timestamps", "tail"),
-    *("details", "one-shot", "h", "w", "condition", "signal", "size"),
+    "stream",
+    "stdin",
+    "stdout",
+    "stderr",
+    "logs",
+    "detachKeys",
+    "follow",
+    "since",
+    "until",
+    "timestamps",
+    "tail",
+    "details",
+    "one-shot",
+    "h",
+    "w",
+    "condition",
+    "signal",
+    "size",
 )
-"""`ps_args` is missing, because root runs `ps` with them on the node."""
+"""The query parameters that reach the engine. `ps_args` does not, because root would run `ps` with them on the node."""
 _FIELDS = {
     "exec": (
         "AttachStdin",
@@ -57,21 +73,29 @@ _FIELDS = {
 
 async def call_container(request: web.Request) -> web.StreamResponse:
     """Make a call about the container of one of the user's tasks."""
+    ref = request.match_info["ref"]
     view, _ = await control(request).read_state()
-    if (task := find_task(view, ref := request.match_info["ref"])) is None:
-        if (seen := find_task(request[WHOLE_VIEW], ref)) and request[CALLER].rights.role_for(seen.service_name):
-            await control(request).get_object(Task, seen.id)  # raises the refusal for a viewer
+    task = find_task(view, ref)
+    if task is None:
+        other = find_task(request[WHOLE_VIEW], ref)
+        if other is not None and request[CALLER].rights.role_for(other.service_name):
+            await control(request).get_object(Task, other.id)  # raises the refusal for a viewer
         raise NotFound(f"No such container: {ref}")
     remote = await _remote(request, task, is_exec=False)
-    return await (_inspect(remote) if remote.call.action == "json" else forward(remote))
+    if remote.call.action == "json":
+        return await _inspect(remote)
+    return await forward(remote)
 
 
 async def _inspect(remote: Remote) -> web.Response:
     """Return the engine's description without the log driver's options, which may be the cluster's or the engine's."""
     async with remote.open() as stream:
         status = (await stream.receive()).response.status
-        found: Any = parse_json(b"".join([data async for data in stream.data()]), "the engine's response")
-    if log := found.get("HostConfig", {}).get("LogConfig"):
+        parts = [data async for data in stream.data()]
+    found = parse_json(b"".join(parts), "the engine's response")
+    assert isinstance(found, dict), "descriptions and errors are JSON objects"
+    log = found.get("HostConfig", {}).get("LogConfig")
+    if log:
         log["Config"] = {}
     return json_response(found, status)
 
@@ -81,24 +105,33 @@ async def call_command(request: web.Request) -> web.StreamResponse:
     command = request.app[COMMANDS].get(request.match_info["ref"])
     if command is None or command.user_id != request[CALLER].user_id:
         raise NotFound("No such exec instance")
-    return await forward(replace(await _remote(request, command.task, is_exec=True), command=command))
+    remote = await _remote(request, command.task, is_exec=True)
+    return await forward(replace(remote, command=command))
 
 
 async def _remote(request: web.Request, task: Task, is_exec: bool) -> Remote:
-    action, body = request.path.rpartition("/")[2], b""
-    if action in _FIELDS:
-        given: Any = parse_json(await request.read() or b"{}", "the request body")
-        if Fields(given).flag("Privileged"):
-            raise PermissionDenied("only admins may run a privileged command: leave out --privileged")
-        body = as_json({key: value for key, value in (given or {}).items() if key in _FIELDS[action]})
+    """Return the call to the task's engine, with only the allowed parameters and fields."""
+    action = request.path.rpartition("/")[2]
+    body = await _checked_body(request, action)
     query = urlencode([(key, value) for key, value in request.query.items() if key in _PARAMETERS])
     call = Call(request.method, request.match_info["ref"], action, query, is_exec)
     return Remote(request, call, task, hostname(request[WHOLE_VIEW], task.node_id), checked_body=body)
 
 
+async def _checked_body(request: web.Request, action: str) -> bytes:
+    if action not in _FIELDS:
+        return b""
+    given = parse_json(await request.read() or b"{}", "the request body")
+    if Fields(given).flag("Privileged"):
+        raise PermissionDenied("only admins may run a privileged command: leave out --privileged")
+    assert isinstance(given, dict), "`Fields` refuses other values"
+    return as_json({key: value for key, value in given.items() if key in _FIELDS[action]})
+
+
 async def look_up_image(request: web.Request) -> web.StreamResponse:
     """Return a registry's description of an image, if a team may use that registry."""
-    if not is_image_name(name := request.match_info["ref"]) or name.startswith("."):  # `..` would change the path
+    name = request.match_info["ref"]
+    if not is_image_name(name) or name.startswith("."):  # `..` would change the path
         raise InvalidArgument("invalid reference format")
     check_image(request[WHOLE_VIEW], name)
     headers = [(key, value) for key, value in request.headers.items() if key.lower() == "x-registry-auth"]
@@ -107,16 +140,19 @@ async def look_up_image(request: web.Request) -> web.StreamResponse:
 
 async def check_services(request: web.Request) -> web.Response:
     """Check specs of the user's own services."""
-    specs = body if isinstance(body := await read_body(request), list) else []
+    body = await read_body(request)
+    specs = body if isinstance(body, list) else []
     names = [Fields(spec).text("Name") for spec in specs]
     note(request, ",".join(names))
-    cast(TeamControl, control(request)).require(*names)
+    for name in names:
+        request[TEAM_CONTROL].require(name)
     return await services.check(request)
 
 
 async def check_network(request: web.Request) -> web.Response:
     """Check the spec of one of the user's own networks."""
-    cast(TeamControl, control(request)).require(Fields(await read_body(request)).text("Name"))
+    name = Fields(await read_body(request)).text("Name")
+    request[TEAM_CONTROL].require(name)
     return await networks.check(request)
 
 
@@ -127,7 +163,8 @@ async def inspect_network(request: web.Request) -> web.StreamResponse:
 
 async def create_network(request: web.Request) -> web.Response:
     """Create a network of the cluster."""
-    if Fields(body := await read_body(request)).text("Driver") != "overlay":
+    body = await read_body(request)
+    if Fields(body).text("Driver") != "overlay":
         raise PermissionDenied("only admins may create a node's own networks: use the driver overlay")
     network = await rpc(control(request).create_network(read_network_spec(body), new_request_id()))
     return json_response({"Id": network.id, "Warning": ""}, status=201)
@@ -141,7 +178,9 @@ async def remove_network(request: web.Request) -> web.Response:
 
 async def inspect_router(request: web.Request) -> web.Response:
     """Return the router's ports, and whether it can run."""
-    own, whole = show_router((await control(request).read_state()).view), show_router(request[WHOLE_VIEW])
+    view, _ = await control(request).read_state()
+    own = show_router(view)
+    whole = show_router(request[WHOLE_VIEW])
     problem = whole["Problem"] and "the router cannot run: tell an admin"
     return json_response({**own, "ServiceID": whole["ServiceID"], "Replicas": whole["Replicas"], "Problem": problem})
 

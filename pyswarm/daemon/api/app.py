@@ -13,7 +13,14 @@ from pyswarm.common.http import json_response
 from pyswarm.daemon.api.audit import audited
 from pyswarm.daemon.api.start_endpoints import START_ROUTES, VERSION_ROUTES, router_of
 from pyswarm.daemon.http.errors import ApiError, api_error
-from pyswarm.daemon.http.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
+from pyswarm.daemon.http.request import (
+    ENGINE_VERSION,
+    JSON_CACHE,
+    MAX_BODY,
+    SCOPE,
+    EngineVersion,
+    Scope,
+)
 from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.remote.commands import COMMANDS, Commands
@@ -32,23 +39,26 @@ log = logger("pyswarm.engineapi")
 
 def make_app(node: NodeApi) -> web.Application:
     """Return the application of the main socket."""
-    app = application(node, Dispatcher(is_discovery=False))
+    engine = LocalEngine(node.engine_url)
+    app = application(node, engine, Dispatcher(Scope(node, engine), is_discovery=False))
     app[COMMANDS] = Commands()
     return app
 
 
 def make_discovery_app(node: NodeApi) -> web.Application:
     """Return the application of the discovery socket, which refuses all calls but DISCOVERY_ROUTES."""
-    return application(node, Dispatcher(is_discovery=True))
+    engine = LocalEngine(node.engine_url)
+    return application(node, engine, Dispatcher(Scope(node, engine), is_discovery=True))
 
 
 class Dispatcher:
     """Calls the handler of each request. It has a router of its own, because a running application cannot get routes.
 
-    It begins with the routes of `start_routes`, and loads all others at the first request for another path.
+    It begins with the routes in `start_endpoints.py`, and loads all others at the first request for another path.
     """
 
-    def __init__(self, is_discovery: bool) -> None:
+    def __init__(self, full_scope: Scope, is_discovery: bool) -> None:
+        self._full_scope = full_scope
         self._is_discovery = is_discovery
         self._router = router_of(VERSION_ROUTES if is_discovery else START_ROUTES)
         self._has_all_routes = False
@@ -69,6 +79,8 @@ class Dispatcher:
         return None if handler in self._cancelled_with_client else await handler(request)
 
     async def _find_handler(self, request: web.Request) -> Handler:
+        """Return the request's handler, and set the request's scope."""
+        request[SCOPE] = self._full_scope
         match = await self._router.resolve(request)
         if match.http_exception is not None and not self._has_all_routes:
             await self._load_all_routes()
@@ -87,9 +99,10 @@ class Dispatcher:
         self._has_all_routes = True
 
 
-def application(node: NodeApi, dispatcher: Dispatcher) -> web.Application:
+def application(node: NodeApi, engine: EngineVersion, dispatcher: Dispatcher) -> web.Application:
     app = web.Application(middlewares=[audited(node), show_errors], client_max_size=MAX_BODY)
-    app[NODE], app[ENGINE], app[JSON_CACHE] = node, LocalEngine(node.engine_url), JsonCache()
+    app[ENGINE_VERSION] = engine
+    app[JSON_CACHE] = JsonCache()
     app.router.add_route("*", "/{path:(?s:.*)}", dispatcher.handle)
     app.on_response_prepare.append(_add_headers)
     return app
@@ -98,7 +111,7 @@ def application(node: NodeApi, dispatcher: Dispatcher) -> web.Application:
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:
     response.headers.update(_HEADERS)
     agent = request.headers.get("User-Agent", "")
-    response.headers["Api-Version"] = advertised(request.app[ENGINE].api_version, agent)
+    response.headers["Api-Version"] = advertised(request.app[ENGINE_VERSION].api_version, agent)
 
 
 @web.middleware

@@ -1,7 +1,7 @@
 """All routes of the API.
 
-Importing this module loads the manager's modules. So the daemon imports it at the first call that `start_routes` lacks,
-or a minute after its start.
+Importing this module loads the manager's modules. So the daemon imports it at the first call that is not in
+`start_endpoints.py`, or a minute after its start.
 """
 
 from core.model import BackupTarget, Config, Notifier, Secret, Team, User

@@ -20,6 +20,7 @@ from pyswarm.common.builds.docker import Docker, Output
 from pyswarm.common.builds.listing import MAX_SIZE, parse_listing, write_folder
 from pyswarm.common.builds.recipe import Recipe, Sources
 from pyswarm.daemon.config import BUILD_PIECES, BUILD_TIMES
+from pyswarm.daemon.node_api import Blobs
 from worker.images.cleaning import PIECE_IN_USE_SECONDS
 from worker.images.store import CHUNK, BlobStore
 
@@ -56,7 +57,7 @@ class NodeBuilds:
         self._engine_url = engine_url
         self._lock = asyncio.Lock()
 
-    async def build(self, job: Job, blobs: BlobStore, output: Output) -> tuple[str, list[Descriptor]]:
+    async def build(self, job: Job, blobs: Blobs, output: Output) -> tuple[str, list[Descriptor]]:
         """Build an image, and write its blobs to `blobs`. Return its id and its manifests.
 
         `output` is called in another thread.
@@ -88,7 +89,7 @@ class NodeBuilds:
         self.pieces.discard(newest, now - _KEPT_SECONDS)
         self.pieces.empty_trash()
 
-    def _build(self, docker: Docker, job: Job, blobs: BlobStore, output: Output) -> tuple[str, list[Descriptor]]:
+    def _build(self, docker: Docker, job: Job, blobs: Blobs, output: Output) -> tuple[str, list[Descriptor]]:
         shutil.rmtree(self._work, ignore_errors=True)
         with ExitStack() as stack:
             stack.callback(self.remove_pieces)
@@ -133,7 +134,7 @@ def _in_memory(secret: bytes, stack: ExitStack) -> Path:
     return Path(f"/proc/{os.getpid()}/fd/{descriptor}")
 
 
-def _keep(images: Iterable[SavedImage], blobs: BlobStore) -> None:
+def _keep(images: Iterable[SavedImage], blobs: Blobs) -> None:
     paths = {digest: path for image in images for digest, path in image.blobs.items()}
     for digest in [digest for digest in paths if not blobs.touch(digest)]:
         with paths[digest].open("rb") as file, blobs.writer(digest, MAX_BLOB) as writer:

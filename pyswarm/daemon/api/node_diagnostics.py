@@ -14,8 +14,8 @@ from manager.control import ControlApi
 from manager.diagnosis import Code, Finding, Severity, in_order
 from manager.diagnosis.containers import MAX_LINES, quoted, with_facts
 from manager.queries.tasks import is_dead
-from manager.streams.node_streams import Streams
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
+from pyswarm.daemon.node_api import NodeStreams
 
 _TIMEOUT = 3.0
 """Seconds in which a node must answer, including the wait for a turn."""
@@ -23,7 +23,7 @@ _AT_ONCE = 32
 """The number of requests to nodes that one call has open."""
 
 
-async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, streams: Streams) -> list[Finding]:
+async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, streams: NodeStreams) -> list[Finding]:
     """Return the completed findings. If a node does not answer in time, its findings stay as they are."""
     turns, facts = asyncio.Semaphore(_AT_ONCE), dict[str, asyncio.Task[ContainerFacts | str]]()
 
@@ -66,7 +66,7 @@ async def _output(control: ControlApi, task: Task, turns: asyncio.Semaphore) -> 
     return data.decode(errors="replace")
 
 
-async def _facts(streams: Streams, task: Task, turns: asyncio.Semaphore) -> ContainerFacts | str:
+async def _facts(streams: NodeStreams, task: Task, turns: asyncio.Semaphore) -> ContainerFacts | str:
     """Return the facts about the task's container, or the reason why they cannot be read."""
     request = StreamRequest(facts=FactsRequest(task_id=task.id))
     try:

@@ -7,7 +7,7 @@ from aiohttp import web
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Service, ServiceSpec
 from manager.queries.teams import keeps_credentials
-from pyswarm.daemon.http.request import NODE
+from pyswarm.daemon.http.request import node_of
 from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials
 
 
@@ -28,7 +28,7 @@ def with_credentials(spec: ServiceSpec, request: web.Request, current: Service |
         former = current.previous_spec if source == "previous-spec" else current.spec
         if former is None:
             raise FailedPrecondition("service does not have a previous spec")
-        if keeps_credentials(request.app[NODE].view(), spec, former):
+        if keeps_credentials(node_of(request).view(), spec, former):
             credentials = former.task.container.registry_auth
     if credentials == spec.task.container.registry_auth:
         return spec

@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.model import Service
 from manager.queries.sidecars import is_sidecar, main_of
-from pyswarm.daemon.http.request import NODE
+from pyswarm.daemon.http.request import node_of
 
 
 def with_main_counts(request: web.Request, service: Service) -> Service:
@@ -14,7 +14,7 @@ def with_main_counts(request: web.Request, service: Service) -> Service:
 
     A sidecar's own numbers have no effect. Docker's commands would wait forever until the tasks match them.
     """
-    view = request.app[NODE].view() if is_sidecar(service) else None
+    view = node_of(request).view() if is_sidecar(service) else None
     main = main_of(view, service) if view is not None else None
     if main is None or main.spec.mode is not service.spec.mode:
         return service

@@ -10,10 +10,10 @@ from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
 from core.model import Node, NodeState
 from manager.control.api import ControlApi, Filters
-from manager.streams.node_streams import Streams
 from proto.streams_pb2 import StreamRequest
 from proto.usage_pb2 import UsageReport, UsageRequest
 from pyswarm.common import api
+from pyswarm.daemon.node_api import NodeStreams
 from pyswarm.daemon.wire.usage import show_usage
 
 _REPORT_TIMEOUT = 5.0
@@ -34,7 +34,7 @@ class ClusterUsage:
     """
 
     def __init__(
-        self, streams: Streams, control: ControlApi, filters: Filters, each_task: bool, interval: float
+        self, streams: NodeStreams, control: ControlApi, filters: Filters, each_task: bool, interval: float
     ) -> None:
         if unknown := [key for key in filters if key not in _FILTERS]:
             raise InvalidArgument(f"invalid filter '{unknown[0]}'; valid filters: {', '.join(_FILTERS)}")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 import secrets
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from aiohttp import web
 
 from core.clock import SECOND
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, PermissionDenied
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
@@ -22,17 +22,56 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 MAX_BODY = 3 << 19
 """The maximum size of a body in bytes. A config of 1000 KiB in base64 fits."""
 
+
+class Scope(NamedTuple):
+    """What a request may use. Handlers get the node and the engine only from here, so none can skip the checks."""
+
+    node: NodeApi
+    engine: LocalEngine | None
+    """None if the caller may not use the node's engine."""
+
+
+class EngineVersion(Protocol):
+    """The part of `LocalEngine` that every caller may use."""
+
+    @property
+    def api_version(self) -> str: ...
+
+    async def find_api_version(self) -> str: ...
+
+
+class NodeForAdmins(PermissionDenied):
+    def __init__(self) -> None:
+        super().__init__("only admins may use a node's own containers, images, volumes and networks")
+
+
+SCOPE: web.RequestKey[Scope] = web.RequestKey("scope")
+"""Set by the dispatcher. There is no default, so a request without it reaches nothing."""
 NODE: web.AppKey[NodeApi] = web.AppKey("node")
-ENGINE: web.AppKey[LocalEngine] = web.AppKey("engine")
+"""Only the native executor's private socket has this key. Other handlers call `node_of`."""
+ENGINE_VERSION: web.AppKey[EngineVersion] = web.AppKey("engine_version")
 JSON_CACHE: web.AppKey[JsonCache] = web.AppKey("json_cache")
 _MOMENT = re.compile(r"(\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
 _REQUEST_ID_BYTES = 16
 _FALSE = ("", "0", "no", "false", "none")
 
 
+def node_of(request: web.Request) -> NodeApi:
+    """Return the node, limited to the caller's rights."""
+    return request[SCOPE].node
+
+
+def engine_of(request: web.Request) -> LocalEngine:
+    """Return the node's engine. Raises PermissionDenied if the caller may not use it."""
+    engine = request[SCOPE].engine
+    if engine is None:
+        raise NodeForAdmins
+    return engine
+
+
 def control(request: web.Request) -> ControlApi:
     """Return the control API of the cluster. Raises NotManager if this node is not a manager."""
-    return request.app[NODE].control()
+    return node_of(request).control()
 
 
 def new_request_id() -> bytes:

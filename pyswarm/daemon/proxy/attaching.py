@@ -11,7 +11,7 @@ from aiohttp import web
 from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.model import DNSConfig, Network, NetworkAddress, NetworkReference
 from pyswarm.daemon.http.errors import ApiError, cluster_error
-from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.http.request import ENGINE_VERSION, engine_of, node_of
 from pyswarm.daemon.node_api import ATTACHMENT_LABEL, DNS_LABEL, Attached, Attachments, AttachRequest
 from pyswarm.daemon.proxy.engine_networks import find_engine_network
 from pyswarm.daemon.proxy.swarm_objects import refuse_unknown_network
@@ -39,7 +39,7 @@ class RequestedNetwork:
 
 async def create_container(request: web.Request, path: str, headers: Sequence[tuple[str, str]]) -> web.Response | None:
     """Create a container in attachable networks. Return None if the request names no network of the cluster."""
-    attachments = request.app[NODE].attachments()
+    attachments = node_of(request).attachments()
     config = _parsed(await request.read())
     found: dict[str, Network] = {}
     if attachments is not None and config is not None:
@@ -54,14 +54,14 @@ async def create_container(request: web.Request, path: str, headers: Sequence[tu
     try:
         async with attachments.attach(attach_request(config, found, name)) as attached:
             ids = {ref: network.id for ref, network in found.items()}
-            newest = number(request.app[ENGINE].api_version)
+            newest = number(request.app[ENGINE_VERSION].api_version)
             # If the client's API version is before `SEVERAL_NETWORKS_API`, the MAC address belongs at the top level of
             # the request. An engine that does not support `SEVERAL_NETWORKS_API` needs no MAC address: like pyswarm, it
             # derives the MAC address from the IPv4 address.
             with_mac = version is not None and number(version) < SEVERAL_NETWORKS_API <= newest
             body = json.dumps(with_networks(config, ids, attached, with_mac=with_mac)).encode()
             kept = [(key, value) for key, value in headers if key.lower() != "content-length"]
-            async with request.app[ENGINE].request("POST", path, version, kept, body) as response:
+            async with engine_of(request).request("POST", path, version, kept, body) as response:
                 return web.Response(
                     status=response.status, body=await response.read(), content_type=response.content_type
                 )
@@ -70,7 +70,7 @@ async def create_container(request: web.Request, path: str, headers: Sequence[tu
 
 
 async def connect_container(request: web.Request, network: Network, options: Json) -> web.Response:
-    attachments = request.app[NODE].attachments()
+    attachments = node_of(request).attachments()
     assert attachments is not None
     container = await _inspect(request, str(options.get("Container", "")))
     if TASK_LABEL in (container["Config"].get("Labels") or {}):
@@ -97,7 +97,7 @@ async def connect_container(request: web.Request, network: Network, options: Jso
 
 
 async def disconnect_container(request: web.Request, network: Network, options: Json) -> web.Response:
-    attachments = request.app[NODE].attachments()
+    attachments = node_of(request).attachments()
     assert attachments is not None
     name = await _engine_name(request, network)
     if name is None:
@@ -199,13 +199,13 @@ async def _find(request: web.Request, attachments: Attachments, ref: str) -> Net
 async def _engine_name(request: web.Request, network: Network) -> str | None:
     """Return the network's name in this node's engine, or None if the engine does not have the network."""
     query = urlencode({"filters": json.dumps({"label": [f"{LABEL}={network.id}"]})})
-    async with request.app[ENGINE].request("GET", f"/networks?{query}", None) as response:
+    async with engine_of(request).request("GET", f"/networks?{query}", None) as response:
         found = await response.json()
     return found[0]["Name"] if response.status == 200 and found else None
 
 
 async def _inspect(request: web.Request, container: str) -> Json:
-    async with request.app[ENGINE].request("GET", f"/containers/{quote(container, safe='')}/json", None) as response:
+    async with engine_of(request).request("GET", f"/containers/{quote(container, safe='')}/json", None) as response:
         found: Json = await response.json()
     if response.status != 200:
         raise ApiError(response.status, found.get("message", ""))
@@ -218,7 +218,7 @@ async def _post(request: web.Request, network: Network, engine_name: str, change
     Old API versions ignore MAC addresses. So the request uses the newest version.
     """
     path = f"/networks/{engine_name}/{change}"
-    async with request.app[ENGINE].request("POST", path, None, _JSON, json.dumps(body).encode()) as response:
+    async with engine_of(request).request("POST", path, None, _JSON, json.dumps(body).encode()) as response:
         text = (await response.read()).replace(engine_name.encode(), network.spec.name.encode())
         return web.Response(status=response.status, body=text, content_type=response.content_type)
 

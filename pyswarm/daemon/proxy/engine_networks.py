@@ -12,7 +12,7 @@ from core.docker.engine_swarm import owns_network
 from manager.control.api import Filters
 from pyswarm.common import api
 from pyswarm.daemon.http.errors import ApiError
-from pyswarm.daemon.http.request import ENGINE
+from pyswarm.daemon.http.request import SCOPE
 from pyswarm.daemon.wire.json_types import ZERO_TIME
 from pyswarm.daemon.wire.network_references import network_id
 from worker.engine_calls.local_engine import EngineGone
@@ -77,9 +77,12 @@ async def local_containers(request: web.Request, cluster_network: str) -> dict[s
 
 
 async def read_engine(request: web.Request, path: str) -> Any:
-    """Return the engine's response to GET `path`. Return None if the engine has no such object or does not answer."""
-    engine = request.app[ENGINE]
-    if not await engine.is_served():
+    """Return the engine's response to GET `path`.
+
+    Return None if the engine has no such object or does not respond, or if the caller may not use it.
+    """
+    engine = request[SCOPE].engine
+    if engine is None or not await engine.is_served():
         return None
     try:
         async with (

@@ -23,7 +23,7 @@ from core.settings.socket_mounts import container_warnings
 from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.http.forwarding import Headers, forward_response, forwarded_headers
 from pyswarm.daemon.http.hijack import Hijack, connect_to_engine, upgrade
-from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.http.request import engine_of, node_of
 from pyswarm.daemon.proxy.attaching import create_container
 from pyswarm.daemon.proxy.swarm_objects import refuse_swarm_container, refuse_volume_prune, without_swarm_containers
 from pyswarm.daemon.proxy.volume_removal import remove_volumes, removed_volume
@@ -71,12 +71,10 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
     found = await locate(request, _BEFORE_PATH.sub("", request.raw_path, count=1))
     if isinstance(found, Remote):
         return await forward(found)
-    names = NetworkNames(request.app[NODE].networks())
+    names = NetworkNames(node_of(request).networks())
     path = names.in_filters(found)
     version = request.match_info.get("version")
-    async with request.app[ENGINE].request(
-        "GET", path, version, forwarded_headers(request.headers.items())
-    ) as response:
+    async with engine_of(request).request("GET", path, version, forwarded_headers(request.headers.items())) as response:
         if response.status != 200 or response.headers.get("Content-Encoding"):
             return await _send_response(request, response)
         body = names.show_in(await response.read())
@@ -91,7 +89,7 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
 async def look_up_image(request: web.Request) -> web.StreamResponse:
     """Return the engine's response about an image in a registry. A refusal gets an error code."""
     path, headers = _BEFORE_PATH.sub("", request.raw_path, count=1), forwarded_headers(request.headers.items())
-    return await image_in_registry(request, request.app[ENGINE], path, headers)
+    return await image_in_registry(request, engine_of(request), path, headers)
 
 
 async def image_in_registry(request: web.Request, engine: LocalEngine, path: str, headers: Headers) -> web.Response:
@@ -118,7 +116,7 @@ async def _create(request: web.Request, path: str, headers: list[tuple[str, str]
     if created is None:
         if not warnings:
             return await _exchange(request, path, headers, body)
-        async with request.app[ENGINE].request(
+        async with engine_of(request).request(
             "POST", path, request.match_info.get("version"), headers, body
         ) as response:
             created = web.Response(
@@ -131,14 +129,14 @@ async def _exchange(
     request: web.Request, path: str, headers: list[tuple[str, str]], body: AsyncIterator[bytes] | bytes | None
 ) -> web.StreamResponse:
     version = request.match_info.get("version")
-    async with request.app[ENGINE].request(request.method, path, version, headers, body) as response:
+    async with engine_of(request).request(request.method, path, version, headers, body) as response:
         return await _send_response(request, response)
 
 
 async def _open_raw_stream(request: web.Request, path: str, headers: list[tuple[str, str]]) -> web.StreamResponse:
     body, version = await request.read(), request.match_info.get("version")
     with closing(Hijack(request)) as client:
-        async with request.app[ENGINE].request(request.method, path, version, headers, body) as response:
+        async with engine_of(request).request(request.method, path, version, headers, body) as response:
             if response.status == 101:
                 await connect_to_engine(client, response)
                 return web.Response()

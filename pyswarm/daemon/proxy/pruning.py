@@ -14,7 +14,11 @@ from core.clock import SECOND
 from core.docker import engine_swarm
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.errors import ApiError
-from pyswarm.daemon.http.request import ENGINE, NODE, filters
+from pyswarm.daemon.http.request import (
+    engine_of,
+    filters,
+    node_of,
+)
 from pyswarm.daemon.proxy.engine_networks import PREDEFINED
 from pyswarm.daemon.proxy.handlers import proxy_request
 from pyswarm.daemon.proxy.prune_filter import PruneFilter
@@ -28,7 +32,7 @@ async def prune_networks(request: web.Request, wanted: PruneFilter) -> list[str]
     """Remove the engine's own unused networks, and return their names."""
     networks = await _list(request, "/networks")
     kept = {network["Name"] for network in PREDEFINED}
-    if engine_swarm.is_active(await request.app[NODE].engine_info()):
+    if engine_swarm.is_active(await node_of(request).engine_info()):
         kept.add(engine_swarm.GATEWAY_BRIDGE)
     deleted = []
     for network in networks:
@@ -48,7 +52,7 @@ async def prune_networks(request: web.Request, wanted: PruneFilter) -> list[str]
 
 async def prune_containers(request: web.Request) -> web.StreamResponse:
     """Remove the stopped containers, except Swarm's."""
-    if not engine_swarm.is_active(await request.app[NODE].engine_info()):
+    if not engine_swarm.is_active(await node_of(request).engine_info()):
         return await proxy_request(request)
     wanted = PruneFilter(filters(request))
     deleted = [
@@ -63,7 +67,7 @@ async def prune_containers(request: web.Request) -> web.StreamResponse:
 
 
 async def _list(request: web.Request, path: str) -> Any:
-    async with request.app[ENGINE].request("GET", path, None) as response:
+    async with engine_of(request).request("GET", path, None) as response:
         found = await response.json()
     if response.status != 200:
         raise ApiError(response.status, found.get("message", ""))
@@ -72,5 +76,5 @@ async def _list(request: web.Request, path: str) -> Any:
 
 async def _remove(request: web.Request, path: str) -> bool:
     """Return whether the engine has removed the object. It refuses one that is in use."""
-    async with request.app[ENGINE].request("DELETE", path, None) as response:
+    async with engine_of(request).request("DELETE", path, None) as response:
         return response.status < 300

@@ -9,7 +9,7 @@ from core.docker import engine_swarm
 from core.errors import FailedPrecondition
 from pyswarm.common import api
 from pyswarm.daemon.http.errors import ApiError
-from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.http.request import engine_of, node_of
 from pyswarm.daemon.proxy.engine_networks import read_engine
 from pyswarm.daemon.wire.json_types import Json
 
@@ -45,7 +45,7 @@ async def refuse_swarm_network(request: web.Request, ref: str) -> None:
 
 async def refuse_unknown_network(request: web.Request, ref: str) -> None:
     """Raise ApiError if the engine would ask Swarm for `ref`, a network that neither it nor the cluster has."""
-    if engine_swarm.is_active(await request.app[NODE].engine_info()):
+    if engine_swarm.is_active(await node_of(request).engine_info()):
         # After the status 404, the docker command would pull the image.
         raise ApiError(400, f"network {ref} not found: a network of Docker Swarm {_only_there(request)}")
 
@@ -59,7 +59,7 @@ async def refuse_swarm_container(request: web.Request, ref: str) -> None:
 
 async def refuse_volume_prune(request: web.Request) -> None:
     """Raise FailedPrecondition beside Swarm. No container may use the volume of a service that is stopped or moving."""
-    if engine_swarm.is_active(await request.app[NODE].engine_info()):
+    if engine_swarm.is_active(await node_of(request).engine_info()):
         raise FailedPrecondition(
             "no volume was removed: this node is also part of a Docker Swarm, whose services may need volumes that no "
             "container uses now. Remove volumes by name, or prune them after `pyswarm migrate finish`"
@@ -67,4 +67,4 @@ async def refuse_volume_prune(request: web.Request) -> None:
 
 
 def _only_there(request: web.Request) -> str:
-    return f"is available only with `docker --host {request.app[ENGINE].url}`"
+    return f"is available only with `docker --host {engine_of(request).url}`"

@@ -9,7 +9,7 @@ from aiohttp import web
 from core.model import Volume
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.forwarding import Headers, forwarded_headers
-from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.http.request import engine_of, node_of
 from pyswarm.daemon.node_api import NodeApi
 from worker.engine_calls.local_engine import EngineGone
 
@@ -31,15 +31,15 @@ async def remove_volumes(request: web.Request, path: str, headers: Headers, name
     """Return the engine's response. Like the engine, finish the removal even if the client disconnects."""
     body = await request.read() or None
     response = await asyncio.shield(asyncio.create_task(_remove(request, path, headers, body, name)))
-    if response.status == 404 and (advice := _advice(request.app[NODE], name)):
+    if response.status == 404 and (advice := _advice(node_of(request), name)):
         raise ApiError(404, f"get {name}: no such volume on this node; {advice}")
     return response
 
 
 async def _remove(request: web.Request, path: str, headers: Headers, body: bytes | None, name: str) -> web.Response:
-    engine, version = request.app[ENGINE], request.match_info.get("version")
+    engine, version = engine_of(request), request.match_info.get("version")
     async with (
-        request.app[NODE].volume_removal(name),
+        node_of(request).volume_removal(name),
         engine.request(request.method, path, version, headers, body) as response,
     ):
         try:

@@ -15,7 +15,7 @@ from proto.streams_pb2 import TerminalSize
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.audit import log_access
 from pyswarm.daemon.http.caller import CALLER
-from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.http.request import engine_of, node_of
 from pyswarm.daemon.remote.commands import COMMANDS, Command
 from pyswarm.daemon.remote.target import Remote
 from pyswarm.daemon.remote.terminal import attach, respond_with, run_command
@@ -35,7 +35,7 @@ async def locate(request: web.Request, path: str) -> Remote | str:
 
     Raises FailedPrecondition if the container is on another node and the call cannot be forwarded.
     """
-    call, view = parse_call(request.method, path), request.app[NODE].view()
+    call, view = parse_call(request.method, path), node_of(request).view()
     if view is None:
         return path
     if call is not None and call.is_exec:
@@ -48,10 +48,10 @@ async def locate(request: web.Request, path: str) -> Remote | str:
     if any_call is None or task is None:
         return path
     node = hostname(view, task.node_id)
-    if task.node_id == request.app[NODE].status().node_id:
+    if task.node_id == node_of(request).status().node_id:
         await _log(request, any_call, task, node)
         if any_call.action == "exec" and task.status.container and wants_size_at_start(body := await request.read()):
-            request[CHANGED_BODY] = await with_size(request.app[ENGINE], task.status.container, body)
+            request[CHANGED_BODY] = await with_size(engine_of(request), task.status.container, body)
         return path.replace(f"/containers/{any_call.ref}", f"/containers/{container_of(task.status)}", 1)
     if call is None:
         raise FailedPrecondition(
@@ -76,7 +76,7 @@ async def _log(request: web.Request, call: Call, task: Task, node: str) -> None:
 async def _local_container(request: web.Request, ref: str) -> str:
     """Return the id of the container `ref` of this node's engine; empty if there is none."""
     with suppress(EngineGone, aiohttp.ClientError):
-        async with request.app[ENGINE].request("GET", f"/containers/{ref}/json", None) as response:
+        async with engine_of(request).request("GET", f"/containers/{ref}/json", None) as response:
             if response.status == 200:
                 return str((await response.json())["Id"])
     return ""

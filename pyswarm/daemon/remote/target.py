@@ -11,7 +11,7 @@ from core.transport.streams import Stream
 from proto.streams_pb2 import EngineCall, Header, StreamRequest
 from pyswarm.common.http import JSON
 from pyswarm.daemon.http.forwarding import forwarded_headers
-from pyswarm.daemon.http.request import NODE
+from pyswarm.daemon.http.request import node_of
 from pyswarm.daemon.remote.commands import Command
 from worker.engine_calls.allowed import Call
 
@@ -45,4 +45,4 @@ class Remote:
             headers=[Header(name=name, value=value) for name, value in headers if name.lower() != "content-length"],
             **fields,
         )
-        return self.request.app[NODE].streams().open(self.task.node_id, StreamRequest(engine_call=message))
+        return node_of(self.request).streams().open(self.task.node_id, StreamRequest(engine_call=message))

@@ -11,7 +11,7 @@ from proto.streams_pb2 import AuditRequest, StreamRequest
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http import audit_files
-from pyswarm.daemon.http.request import NODE, moment
+from pyswarm.daemon.http.request import moment, node_of
 from pyswarm.daemon.task_lookup import hostname
 from pyswarm.daemon.wire.json_types import show_log_time
 
@@ -25,7 +25,7 @@ async def show_trail(request: web.Request) -> web.Response:
 
     `More` says that older ones match too. `Unreachable` maps the managers whose entries are missing to the reasons.
     """
-    node, (wanted, tail) = request.app[NODE], _wanted(request)
+    node, (wanted, tail) = node_of(request), _wanted(request)
     streams, view, unreachable = node.streams(), node.view(), dict[str, str]()  # without a quorum too
     assert view is not None, "only managers have streams"
 

@@ -15,7 +15,11 @@ from manager.state.backup import BlobData
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.image_push import BlobsMissing, make_local
 from pyswarm.daemon.http.audit import record
-from pyswarm.daemon.http.request import NODE, control, flag
+from pyswarm.daemon.http.request import (
+    control,
+    flag,
+    node_of,
+)
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NodeApi, RestoreRequest
 from pyswarm.daemon.wire.recovery import read_recovery, show_plan
@@ -34,7 +38,7 @@ async def backup(request: web.Request) -> web.StreamResponse:
     cluster's images.
     """
     control(request)
-    node, passphrase = request.app[NODE], _passphrase(request)
+    node, passphrase = node_of(request), _passphrase(request)
     parts = await node.backup(passphrase, await _all_blobs(node) if flag(request, "images") else ())
     part = await asyncio.to_thread(next, parts)  # before the response begins, so that an error gets its status
     response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
@@ -89,7 +93,7 @@ async def restore(request: web.Request) -> web.Response:
         advertise_addr=request.query.get("advertiseAddr", ""),
         passphrase=_passphrase(request),
     )
-    return json_response(await request.app[NODE].restore(wanted, _body(request)))
+    return json_response(await node_of(request).restore(wanted, _body(request)))
 
 
 async def plan_recovery(request: web.Request) -> web.Response:
@@ -97,7 +101,7 @@ async def plan_recovery(request: web.Request) -> web.Response:
 
     `Credentials` has the lines of the target's secret. `Snapshot` selects an older backup of the cluster.
     """
-    return json_response(show_plan(await request.app[NODE].plan_recovery(read_recovery(await read_body(request)))))
+    return json_response(show_plan(await node_of(request).plan_recovery(read_recovery(await read_body(request)))))
 
 
 async def recover(request: web.Request) -> web.Response:
@@ -105,7 +109,7 @@ async def recover(request: web.Request) -> web.Response:
 
     The body is that of the plan, with `Trial`, `WithoutVolumes`, `ListenAddr` and `AdvertiseAddr`.
     """
-    return json_response(await request.app[NODE].recover(read_recovery(await read_body(request))))
+    return json_response(await node_of(request).recover(read_recovery(await read_body(request))))
 
 
 async def request_run(request: web.Request) -> web.Response:

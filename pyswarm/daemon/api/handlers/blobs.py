@@ -13,10 +13,11 @@ from core.units import format_size
 from manager.images.catalog import source_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
-from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.http.request import control, node_of
 from pyswarm.daemon.http.response import done
+from pyswarm.daemon.node_api import Blobs
 from pyswarm.daemon.wire.fields import Fields
-from worker.images.store import CHUNK, BlobStore
+from worker.images.store import CHUNK
 
 _GZIP = 16 + zlib.MAX_WBITS
 _MAX_DIGITS = 20
@@ -30,7 +31,7 @@ async def missing(request: web.Request) -> web.Response:
     cluster, digests = control(request), read_digests(await read_body(request))
     await cluster.check_kind(Image)
     view, _ = await cluster.read_state()
-    store = request.app[NODE].images().store
+    store = node_of(request).images().store
     # `touch` keeps a present blob for as long as a new upload.
     sizes = await asyncio.to_thread(lambda: {digest: store.size(digest) for digest in digests if store.touch(digest)})
     for digest in digests:
@@ -45,7 +46,7 @@ async def upload(request: web.Request) -> web.Response:
     With the parameter `size`, a blob that does not fit is refused at once.
     """
     await control(request).check_kind(Image)
-    await receive_blob(request, request.app[NODE].images().store)
+    await receive_blob(request, node_of(request).images().store)
     return done(201)
 
 
@@ -56,7 +57,7 @@ def read_digests(body: object) -> list[str]:
     return digests
 
 
-async def receive_blob(request: web.Request, store: BlobStore, limit: int = MAX_BLOB) -> None:
+async def receive_blob(request: web.Request, store: Blobs, limit: int = MAX_BLOB) -> None:
     """Write the request's body to `store`, as the blob that the path's `digest` names."""
     digest, encoding = request.match_info["digest"], request.headers.get("Content-Encoding", "identity").lower()
     if encoding not in ("identity", "gzip"):

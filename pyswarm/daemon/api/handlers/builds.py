@@ -16,7 +16,7 @@ from pyswarm.common.http import JSON, as_json, json_response, read_body
 from pyswarm.daemon.api.handlers.blobs import read_digests, receive_blob
 from pyswarm.daemon.api.node_builds import MAX_PIECE, Folder, Job, NodeBuilds
 from pyswarm.daemon.http.audit import record
-from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.http.request import control, node_of
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.fields import Fields
 
@@ -58,7 +58,7 @@ async def build(request: web.Request) -> web.StreamResponse:
     its `Manifests`. Closing the connection ends the build. `pyswarm/client/images/builders.py` writes the body.
     """
     builds, job = await _builds(request), _read_job(Fields(await read_body(request)))
-    blobs, loop = request.app[NODE].images().store, asyncio.get_running_loop()
+    blobs, loop = node_of(request).images().store, asyncio.get_running_loop()
     response = web.StreamResponse(headers=JSON)
     record(request, response.status)
     await response.prepare(request)
@@ -87,7 +87,7 @@ async def build(request: web.Request) -> web.StreamResponse:
 
 async def _builds(request: web.Request) -> NodeBuilds:
     await control(request).check_kind(Image)
-    return _builds_in(request.app[NODE].build_folder, request.app[NODE].engine_url)
+    return _builds_in(node_of(request).build_folder, node_of(request).engine_url)
 
 
 @cache

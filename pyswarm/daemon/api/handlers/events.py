@@ -19,7 +19,12 @@ from pyswarm.common import api
 from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.api.event_filter import LOCAL, SWARM, EventFilter
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import ENGINE, control, filters, moment
+from pyswarm.daemon.http.request import (
+    SCOPE,
+    control,
+    filters,
+    moment,
+)
 from pyswarm.daemon.node_api import NotManager
 from pyswarm.daemon.proxy.swarm_objects import is_swarm_event
 from pyswarm.daemon.wire.events import show_events
@@ -43,8 +48,9 @@ async def events(request: web.Request) -> web.StreamResponse:
     if wanted.wants(SWARM):
         with suppress(NotManager):
             sources.append(_Swarm(control(request), wanted))
-    if wanted.wants(LOCAL):
-        sources.append(_Local(request.app[ENGINE], request.query.get("filters", ""), request.match_info.get("version")))
+    engine = request[SCOPE].engine
+    if wanted.wants(LOCAL) and engine is not None:
+        sources.append(_Local(engine, request.query.get("filters", ""), request.match_info.get("version")))
     # Without `since` and `until`, only new events are sent.
     begin = NEVER if since is None and until is None else since or 0
     end = NEVER if until is None else until

@@ -12,7 +12,12 @@ from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.findings import autoscaling_of, findings_of, routing_of
 from pyswarm.daemon.http.caller import WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import NODE, control, filters, flag
+from pyswarm.daemon.http.request import (
+    control,
+    filters,
+    flag,
+    node_of,
+)
 from pyswarm.daemon.http.response import list_response
 from pyswarm.daemon.wire.explanation import show_explanation, show_finding, show_findings, show_status
 
@@ -30,7 +35,7 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
         return await list_response(request, list(of_expiries(*await cluster.read_state())), show_finding)
     of_services = {key: values for key in ("service", "stack") if (values := wanted.get(key))}
     found, own = await findings_of(cluster, of_services, request.get(WHOLE_VIEW))
-    inspected = await with_diagnostics(own, cluster, request.app[NODE].streams())
+    inspected = await with_diagnostics(own, cluster, node_of(request).streams())
     return await list_response(request, list(filter(matches, merged([*found, *inspected]))), show_finding)
 
 
@@ -92,4 +97,4 @@ async def _of_service(request: web.Request, ref: str) -> list[Finding]:
 
 
 async def _shown(request: web.Request, findings: list[Finding]) -> api.Findings:
-    return show_findings(await with_diagnostics(findings, control(request), request.app[NODE].streams()))
+    return show_findings(await with_diagnostics(findings, control(request), node_of(request).streams()))

@@ -11,7 +11,11 @@ from manager.images.usage import services_by_image, unused_images, users_by_imag
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.image_push import push
-from pyswarm.daemon.http.request import NODE, control, filters
+from pyswarm.daemon.http.request import (
+    control,
+    filters,
+    node_of,
+)
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.images import show_distribution, show_image
@@ -46,7 +50,7 @@ async def create(request: web.Request) -> web.Response:
     fields = Fields(await read_body(request))
     wanted = fields.text("Name"), fields.text("Tag"), fields.text("Manifest"), fields.labels("Labels")
     fields.refuse_others()
-    return await _respond_image(request, await push(request.app[NODE], *wanted))
+    return await _respond_image(request, await push(node_of(request), *wanted))
 
 
 async def remove(request: web.Request) -> web.Response:

@@ -15,7 +15,13 @@ from manager.queries.lookup import find_network_in
 from pyswarm.common import api
 from pyswarm.common.http import json_response, parse_json, read_body
 from pyswarm.daemon.http.errors import ApiError, rpc
-from pyswarm.daemon.http.request import NODE, control, filters, flag, new_request_id
+from pyswarm.daemon.http.request import (
+    control,
+    filters,
+    flag,
+    new_request_id,
+    node_of,
+)
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NotManager
 from pyswarm.daemon.proxy.attaching import attach_error, connect_container, disconnect_container
@@ -47,7 +53,7 @@ async def list_networks(request: web.Request) -> web.Response:
     try:
         found = await control(request).list_objects(Network, wanted)
     except Unavailable:
-        used = (network.as_object() for network in request.app[NODE].networks())
+        used = (network.as_object() for network in node_of(request).networks())
         found = filter_networks(used, wanted, is_used=lambda _: True)
     return json_response(shown + [show_network(network) for network in found])
 
@@ -109,7 +115,7 @@ async def _remove(request: web.Request, network_id: str) -> None:
         await control(request).remove_network(network_id)
     except FailedPrecondition:
         # Perhaps this node has not reported yet that the network's last container was removed.
-        if (attachments := request.app[NODE].attachments()) is None:
+        if (attachments := node_of(request).attachments()) is None:
             raise
         await attachments.refresh()
         await control(request).remove_network(network_id)
@@ -121,7 +127,7 @@ async def connect(request: web.Request) -> web.StreamResponse:
     if network is None:
         response = await _proxy(request)
         # An attached container can have gained or lost its way to outside DNS servers.
-        if (attachments := request.app[NODE].attachments()) is not None:
+        if (attachments := node_of(request).attachments()) is not None:
             await attachments.refresh()
         return response
     options = await read_body(request)
@@ -183,7 +189,7 @@ async def _find_in_cluster(request: web.Request, ref: str) -> Network:
         return await control(request).get_object(Network, ref)
     except Unavailable as error:
         try:
-            return find_network_in((network.as_object() for network in request.app[NODE].networks()), ref)
+            return find_network_in((network.as_object() for network in node_of(request).networks()), ref)
         except NotFound:
             is_removal = request.method == "DELETE" and await find_engine_network(request, ref) is None
             if (is_removal or request.query.get("scope") == "swarm") and not isinstance(error, NotManager):
@@ -193,7 +199,7 @@ async def _find_in_cluster(request: web.Request, ref: str) -> Network:
 
 async def _find_from_worker(request: web.Request, ref: str) -> Network | None:
     """Ask the managers for an attachable network that this worker does not use yet. Return None if there is none."""
-    node = request.app[NODE]
+    node = node_of(request)
     attachments = node.attachments()
     if attachments is None or node.status().is_manager or await find_engine_network(request, ref) is not None:
         return None
@@ -208,7 +214,7 @@ async def _show_users(request: web.Request, network: Network) -> api.NetworkUser
         services = [service for service, _ in await cluster.list_services({}) if uses(service.spec, network)]
     except Unavailable:
         return next(
-            (show_local_endpoints(known) for known in request.app[NODE].networks() if known.id == network.id),
+            (show_local_endpoints(known) for known in node_of(request).networks() if known.id == network.id),
             api.NetworkUsers(),
         )
     wanted = {"service": [service.id for service in services], "desired-state": ["running"]}

@@ -11,7 +11,14 @@ from manager.control.cluster import read_cluster, without_keys
 from proto.streams_pb2 import StreamRequest, SwarmContainersRequest, SwarmLeave
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
+from pyswarm.daemon.http.request import (
+    JSON_CACHE,
+    control,
+    filters,
+    flag,
+    node_of,
+    version,
+)
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.node import read_node_spec, show_node
@@ -51,7 +58,7 @@ async def leave_docker_swarm(request: web.Request) -> web.Response:
         raise InvalidArgument("SwarmNodeID is missing: set it to the node's id in Docker Swarm")
     node = await rpc(cluster.get_node(request.match_info["ref"]))
     leave = StreamRequest(swarm_leave=SwarmLeave(node_id=swarm_id))
-    async with request.app[NODE].streams().open(node.id, leave) as stream:
+    async with node_of(request).streams().open(node.id, leave) as stream:
         await stream.receive()
     return done()
 
@@ -60,7 +67,7 @@ async def docker_swarm_containers(request: web.Request) -> web.Response:
     """Return the node's containers of Docker Swarm that have not ended, each with `TaskID`, `Service` and `State`."""
     node = await rpc(control(request).get_node(request.match_info["ref"]))
     asked = StreamRequest(swarm_containers=SwarmContainersRequest())
-    async with request.app[NODE].streams().open(node.id, asked) as stream:
+    async with node_of(request).streams().open(node.id, asked) as stream:
         return web.Response(body=b"".join([data async for data in stream.data()]), content_type="application/json")
 
 
@@ -70,6 +77,6 @@ def _shower(request: web.Request) -> Callable[[Node], bytes]:
     Call this after reading the nodes. Reading them waits until this manager has all changes, also those of the
     cluster's root certificates.
     """
-    cache, view = request.app[JSON_CACHE], request.app[NODE].view()
+    cache, view = request.app[JSON_CACHE], node_of(request).view()
     roots = roots_of(without_keys(read_cluster(view)).root_ca) if view is not None else Roots({}, {})
     return lambda node: cache.get(node.id, node, lambda: show_node(node, roots), context=roots)

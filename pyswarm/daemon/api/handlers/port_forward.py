@@ -11,13 +11,13 @@ from core.logs import logger
 from core.model import Task
 from core.transport.duplex import run_together
 from core.transport.streams import Stream
-from manager.streams.node_streams import Streams
 from proto.streams_pb2 import PortConnection, StreamRequest
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.audit import log_connection
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.http.request import control, node_of
+from pyswarm.daemon.node_api import NodeStreams
 from pyswarm.daemon.task_lookup import running_tasks
 
 MAX_ATTEMPTS = 5
@@ -40,7 +40,7 @@ async def connect(request: web.Request) -> web.StreamResponse:
     """
     tasks = await _tasks(request)
     port = _port(request)
-    async with _connected(request.app[NODE].streams(), tasks, port) as (task, stream):
+    async with _connected(node_of(request).streams(), tasks, port) as (task, stream):
         log_connection(request, task, port)
         response = web.StreamResponse()
         response.enable_chunked_encoding()
@@ -56,13 +56,13 @@ async def connect(request: web.Request) -> web.StreamResponse:
 
 async def _tasks(request: web.Request) -> list[Task]:
     await rpc(control(request).get_cluster())  # waits until this manager has the latest changes
-    view = request.app[NODE].view()
+    view = node_of(request).view()
     assert view is not None, "only managers have a control API"
     return running_tasks(view, request.match_info["ref"])
 
 
 @asynccontextmanager
-async def _connected(streams: Streams, tasks: Sequence[Task], port: int) -> AsyncIterator[tuple[Task, Stream]]:
+async def _connected(streams: NodeStreams, tasks: Sequence[Task], port: int) -> AsyncIterator[tuple[Task, Stream]]:
     """Connect to `port` of the first task that accepts the connection. If all attempts fail, raise the first error."""
     errors: list[PyswarmError] = []
     for task in tasks[:MAX_ATTEMPTS]:

@@ -32,7 +32,12 @@ from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
 from pyswarm.daemon.http.errors import ApiError
-from pyswarm.daemon.http.request import NODE, control, flag, new_request_id
+from pyswarm.daemon.http.request import (
+    control,
+    flag,
+    new_request_id,
+    node_of,
+)
 from pyswarm.daemon.wire.explanation import show_findings
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.releases import read_deployment, read_rollback, show_object, show_release
@@ -151,7 +156,7 @@ def _findings(view: View, release: Release, name: str, verdict: Verdict, now: in
 async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[Finding]) -> api.ReleaseProgress:
     # Clients poll, so only problems are worth a call to a node.
     problems = [item for item in findings if item.is_problem]
-    completed = await with_diagnostics(problems, control(request), request.app[NODE].streams()) if problems else []
+    completed = await with_diagnostics(problems, control(request), node_of(request).streams()) if problems else []
     shown = show_findings([*completed, *(item for item in findings if not item.is_problem)])
     counts: api.ReleaseProgress = (
         {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}

@@ -25,7 +25,11 @@ from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.hijack import Hijack
-from pyswarm.daemon.http.request import NODE, control, new_request_id
+from pyswarm.daemon.http.request import (
+    control,
+    new_request_id,
+    node_of,
+)
 from pyswarm.daemon.remote.forwarding import is_size
 from pyswarm.daemon.wire.service import read_service_spec
 from worker.task_errors import ExitError
@@ -71,7 +75,7 @@ async def run(request: web.Request) -> web.StreamResponse:
 
 class _Session:
     def __init__(self, request: web.Request, job: Service, connection: Connection) -> None:
-        self._node = request.app[NODE]
+        self._node = node_of(request)
         self._job = job
         self._reader, self._writer = connection
         self._input = asyncio.Queue[bytes](INPUT_WINDOW)

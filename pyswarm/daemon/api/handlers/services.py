@@ -31,7 +31,15 @@ from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.api.sidecar_view import with_main_counts
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, version
+from pyswarm.daemon.http.request import (
+    JSON_CACHE,
+    control,
+    filters,
+    flag,
+    new_request_id,
+    node_of,
+    version,
+)
 from pyswarm.daemon.http.response import done, list_response, merge
 from pyswarm.daemon.wire.endpoint import stated_host_addresses
 from pyswarm.daemon.wire.explanation import show_explanation
@@ -111,7 +119,7 @@ def _stored_at(request: web.Request, service_id: str, wanted: int) -> Service | 
     A version has the same spec on all managers, apart from the replicas of an autoscaled service. So this needs no
     read barrier, which costs a follower a round trip.
     """
-    view = request.app[NODE].view()
+    view = node_of(request).view()
     service = view.service(service_id) if view is not None else None
     return service if service is not None and service.meta.version == wanted else None
 
@@ -127,14 +135,14 @@ def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, 
     if omits_no_new_privileges(body):
         spec = with_no_new_privileges(spec, current)
     spec = with_host_addresses(spec, stated_host_addresses(body), current)
-    view = request.app[NODE].view()
+    view = node_of(request).view()
     networks = (view.network(item.network_id) for item in current.task.networks) if view is not None else ()
     return with_own_fields(spec, current, {network.id: network.spec.name for network in networks if network})
 
 
 def warnings_about(request: web.Request, spec: ServiceSpec, before: Service | None, after: Service) -> list[str]:
     """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
-    view = request.app[NODE].view()
+    view = node_of(request).view()
     of_cluster = (
         (
             *problems.of_spec(view, spec),

@@ -11,7 +11,12 @@ from pyswarm.common.http import JSON, as_json, json_response
 from pyswarm.daemon.api.usage import ClusterUsage
 from pyswarm.daemon.findings import autoscaling_of, routing_of
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import NODE, control, filters, flag
+from pyswarm.daemon.http.request import (
+    control,
+    filters,
+    flag,
+    node_of,
+)
 from pyswarm.daemon.wire.autoscale import show_status
 from pyswarm.daemon.wire.usage import show_route_traffic
 
@@ -29,7 +34,7 @@ async def stats(request: web.Request) -> web.StreamResponse:
     With `stream`, send a line with a new object every `interval` seconds (1 to 60). `filters` selects tasks by `id`,
     `node` and `service`. With `tasks=0`, leave out the tasks. The nodes measure only while a client reads.
     """
-    node, cluster = request.app[NODE], control(request)
+    node, cluster = node_of(request), control(request)
     each_task = flag(request, "tasks") if "tasks" in request.query else True
     usage = ClusterUsage(node.streams(), cluster, filters(request), each_task, _interval(request))
     async with aclosing(usage.results()) as results:

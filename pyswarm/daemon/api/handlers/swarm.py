@@ -8,7 +8,12 @@ from identity.unlock import unlock_key_text
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import NODE, control, flag, version
+from pyswarm.daemon.http.request import (
+    control,
+    flag,
+    node_of,
+    version,
+)
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.bootstrap import read_init
 from pyswarm.daemon.wire.cluster import read_update, show_swarm
@@ -16,7 +21,7 @@ from pyswarm.daemon.wire.fields import Fields
 
 
 async def init(request: web.Request) -> web.Response:
-    return json_response(await request.app[NODE].init(read_init(await read_body(request))))
+    return json_response(await node_of(request).init(read_init(await read_body(request))))
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -44,5 +49,5 @@ async def unlock_key(request: web.Request) -> web.Response:
 
 async def unlock(request: web.Request) -> web.Response:
     key = Fields(await read_body(request)).text("UnlockKey")
-    await request.app[NODE].unlock(key)
+    await node_of(request).unlock(key)
     return done()

@@ -18,7 +18,7 @@ from core.ports import DATA_PATH_PORT
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_zero
-from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.http.request import ENGINE_VERSION, node_of
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.versions import MIN_API_VERSION, PYSWARM_VERSION
 
@@ -30,14 +30,14 @@ _TWO_MANAGERS = (
 
 async def ping(request: web.Request) -> web.Response:
     """Answer a ping. The response's headers include the API version that the client should use."""
-    await request.app[ENGINE].find_api_version()
+    await request.app[ENGINE_VERSION].find_api_version()
     headers = {"Cache-Control": "no-cache, no-store, must-revalidate", LEVEL_HEADER: str(LEVEL)}
     return web.Response(text="OK", headers=headers)
 
 
 async def version(request: web.Request) -> web.Response:
     details: api.VersionDetails = {
-        "ApiVersion": await request.app[ENGINE].find_api_version(),
+        "ApiVersion": await request.app[ENGINE_VERSION].find_api_version(),
         "MinAPIVersion": MIN_API_VERSION,
         "Os": "linux",
         "Arch": architecture_name(platform.machine()),
@@ -61,7 +61,7 @@ async def info(request: web.Request) -> web.Response:
 
     `docker info` does not show the warnings in `Swarm`. So the engine's field `Warnings` contains these warnings too.
     """
-    node = request.app[NODE]
+    node = node_of(request)
     engine = await node.engine_info() or _without_engine()
     swarm = await _show_local_swarm(node) | _show_data_path_port(node, engine)
     if engine_swarm.is_active(engine):

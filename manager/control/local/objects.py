@@ -1,0 +1,78 @@
+"""The calls that work for every kind of stored object, and those for networks and tasks, which need no more."""
+
+from core.errors import InvalidArgument
+from core.model import (
+    Network,
+    NetworkSpec,
+    StoreObject,
+    Task,
+)
+from manager.control.api import Filters, K, State
+from manager.control.kinds import CONTROLLED, select, writes_of
+from manager.control.local.base import ControlBase, id_for, in_steps
+from manager.state.store import STORED, Kind, lookup
+from manager.state.version_skew import check_kind
+
+_TESTS_PER_STEP = 5_000
+
+
+class ObjectCalls(ControlBase):
+    async def read_state(self) -> State:
+        await self._read_barrier()
+        return State(self._store, self._clock.now())
+
+    async def check_kind(self, kind: Kind) -> None:
+        await self._read_barrier()
+        check_kind(kind, self._members(), self._store)
+
+    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
+        await self._read_barrier()
+        found, matches = select(self._store, kind, filters)
+        if matches is not None:
+            candidates = found
+            found = []
+            async for part in in_steps(candidates, _TESTS_PER_STEP):
+                found += filter(matches, part)
+        public = CONTROLLED[kind].public
+        return found if public is None else list(map(public, found))
+
+    async def get_object(self, kind: type[K], ref: str) -> K:
+        await self._read_barrier()
+        found = lookup(self._store, kind, ref)
+        public = CONTROLLED[kind].public
+        return found if public is None else public(found)
+
+    async def create_object(self, item: StoreObject, request_id: bytes) -> str:
+        check_kind(type(item), self._members(), self._store)
+        return await self._create(type(item), getattr(item, "spec", None), request_id)
+
+    async def update_object(self, item: StoreObject) -> None:
+        writes = writes_of(type(item))
+        if (update := writes.update) is None:
+            raise InvalidArgument(f"this call cannot change a {STORED[type(item)].noun}")
+        writes.validate(getattr(item, "spec", None))
+        await self._replicator.update(lambda tx: update(tx, item))
+
+    async def remove_object(self, kind: Kind, ref: str) -> None:
+        check_kind(kind, self._members(), self._store)
+        await self._remove(kind, ref)
+
+    async def list_tasks(self, filters: Filters) -> list[Task]:
+        return await self.list_objects(Task, filters)
+
+    async def create_network(self, spec: NetworkSpec, request_id: bytes) -> Network:
+        return self._written(Network, await self._create(Network, spec, request_id))
+
+    async def remove_network(self, ref: str) -> None:
+        await self._remove(Network, ref)
+
+    async def _create(self, kind: Kind, spec: object, request_id: bytes) -> str:
+        item_id = id_for(request_id)
+        writes = writes_of(kind)
+        writes.validate(spec)
+        await self._replicator.update(lambda tx: writes.create(tx, item_id, spec))
+        return item_id
+
+    async def _remove(self, kind: Kind, ref: str) -> None:
+        writes = writes_of(kind)
+        await self._replicator.update(lambda tx: writes.remove(tx, ref))

@@ -1,0 +1,71 @@
+"""The calls for routes and the router."""
+
+from collections.abc import Sequence
+
+from core.errors import InvalidArgument
+from core.ids import new_id
+from core.model import (
+    Router,
+    RouterSpec,
+    SecretSpec,
+    ServiceSpec,
+)
+from core.model.traffic import RoutingStatus
+from core.settings.labels import STACK
+from core.settings.teams import stack_of
+from manager.control.local.base import ControlBase
+from manager.control.validation.checks import check_size
+from manager.routing import router_commands
+from manager.routing.image import lacks_image
+from manager.routing.route_checks import check_stack_routes
+from manager.routing.settings import router_of, router_service
+from manager.state.store import Transaction
+from manager.state.store.level import TooNew
+from manager.state.version_skew import check_kind, too_new_error
+from manager.teams import policy
+
+
+class RoutingCalls(ControlBase):
+    async def check_stack_routes(
+        self, specs: Sequence[ServiceSpec], removed: Sequence[str], secrets: Sequence[SecretSpec]
+    ) -> None:
+        await self._read_barrier()
+        for spec in specs:
+            policy.check_service(self._store, spec)
+        if specs:
+            stack = specs[0].labels.get(STACK, stack_of(specs[0].name))
+            policy.check_stack(self._store, stack, (), [*removed, *(item.name for item in secrets)])
+        try:
+            await self._run_on_copy(
+                lambda scratch: check_stack_routes(scratch.tx, specs, removed, secrets, new_id, scratch.now)
+            )
+        except TooNew as error:
+            raise too_new_error(error, self._members(), self._store) from None
+
+    async def routing_status(self, service_ids: list[str]) -> RoutingStatus:
+        await self._read_barrier()
+        return self._routing(service_ids)
+
+    async def update_router(
+        self, version: int, spec: RouterSpec, restart: bool = False, renew_image: bool = False, by: str = ""
+    ) -> None:
+        check_size(spec)
+        check_kind(Router, self._members(), self._store)
+        if renew_image and spec.image:
+            raise InvalidArgument(f"the router uses the image {spec.image}, not the default one: add --default-image")
+        returns_to_default = not spec.image and bool(router_of(self._store).spec.image)
+        if self._router_images is not None and (renew_image or returns_to_default):
+            await self._router_images.check()
+
+        def update(tx: Transaction) -> None:
+            policy.check_settings(tx, spec)
+            router_commands.update_router(tx, version, spec, restart, by)
+
+        await self._replicator.update(update)
+        if renew_image and self._router_images is not None:
+            await self._router_images.renew()
+
+    async def check_router_image(self) -> None:
+        await self._read_barrier()
+        if self._router_images is not None and router_service(self._store) is None and lacks_image(self._store):
+            await self._router_images.check()

@@ -1,0 +1,56 @@
+"""The calls for secrets and configs."""
+
+from core.model import (
+    Secret,
+    SecretOrConfigKind,
+    SecretOrConfigSpec,
+)
+from core.model.secrets_and_configs import kind_of
+from manager.control import secrets_and_configs
+from manager.control.local.base import id_for
+from manager.control.local.objects import ObjectCalls
+from manager.control.references import versions_of
+from manager.control.validation import (
+    validate_data,
+    validate_labels,
+)
+from manager.routing.certificates.secret_checks import check_new_version
+from manager.state.store import Transaction, lookup
+
+
+class SecretAndConfigCalls(ObjectCalls):
+    async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
+        return await self._create(kind_of(spec), spec, request_id)
+
+    async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
+        validate_labels(spec)
+        await self._replicator.update(lambda tx: secrets_and_configs.update(tx, item_id, version, spec))
+
+    async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:
+        await self._read_barrier()
+        return versions_of(self._store, lookup(self._store, kind, ref))[-1].spec.data == data
+
+    async def add_secret_or_config_version(
+        self,
+        kind: SecretOrConfigKind,
+        ref: str,
+        data: bytes,
+        request_id: bytes,
+        keep_services: bool = False,
+        by: str = "",
+    ) -> str:
+        made_id = id_for(request_id)
+        validate_data(kind, data)
+
+        def add(tx: Transaction) -> tuple[str, bool]:
+            if kind is Secret:
+                check_new_version(tx, ref, data, self._clock.now(), is_deployment=keep_services)
+            return secrets_and_configs.add_version(tx, kind, ref, data, made_id, keep_services, by)
+
+        services_left = True
+        while services_left:
+            version_id, services_left = await self._replicator.update(add)
+        return version_id
+
+    async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
+        await self._remove(kind, ref)

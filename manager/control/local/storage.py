@@ -1,0 +1,44 @@
+"""The calls for volumes and backup targets."""
+
+from dataclasses import replace
+
+from core.ids import new_id
+from core.levels import LEVEL_0_4
+from core.model import (
+    Volume,
+    VolumeCommand,
+)
+from manager.control.local.base import ControlBase
+from manager.control.validation.checks import check_size
+from manager.state.store import Transaction, View
+from manager.state.store.level import TooNew, level_of
+from manager.state.version_skew import check_kind, too_new_error
+from manager.storage import targets
+from manager.storage.volumes import commands
+from manager.teams import policy
+
+
+class StorageCalls(ControlBase):
+    async def command_volume(self, command: VolumeCommand) -> None:
+        check_size(command)
+        check_kind(Volume, self._members(), self._store)
+        made_id = new_id()
+        now = self._clock.now()
+
+        def apply(tx: Transaction) -> None:
+            policy.check_volume_command(tx, command)
+            commands.apply(tx, _by_name(tx, command), made_id, now)
+
+        await self._replicator.update(apply)
+
+    async def request_run(self, ref: str, is_check: bool) -> None:
+        now = self._clock.now()
+        if level_of(self._store) < LEVEL_0_4:
+            raise too_new_error(TooNew("a run on a backup target", LEVEL_0_4), self._members(), self._store)
+        await self._replicator.update(lambda tx: targets.request_run(tx, ref, is_check, now))
+
+
+def _by_name(view: View, command: VolumeCommand) -> VolumeCommand:
+    """Return `command` with the volume's name in place of its id."""
+    volume = view.get(Volume, command.name)
+    return command if volume is None else replace(command, name=volume.spec.name)

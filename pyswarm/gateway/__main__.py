@@ -24,11 +24,17 @@ async def _serve(listener: socket.socket, daemon_socket: str) -> None:
             server.configure(Settings(**json.loads(line)))
 
 
+def _close_input() -> None:
+    """Shut down the standard input, which is a socket, so that `_serve` returns."""
+    socket.socket(fileno=os.dup(0)).shutdown(socket.SHUT_RD)
+
+
 def main() -> None:
-    port, daemon_socket = int(sys.argv[1]), sys.argv[2]
+    port = int(sys.argv[1])
+    daemon_socket = sys.argv[2]
     configure()
-    signal.signal(signal.SIGINT, lambda *_: socket.socket(fileno=os.dup(0)).shutdown(socket.SHUT_RD))
-    os.setpriority(os.PRIO_PROCESS, 0, 0)  # the daemon's is higher
+    signal.signal(signal.SIGINT, lambda *_: _close_input())
+    os.setpriority(os.PRIO_PROCESS, 0, 0)  # do not inherit the daemon's higher priority
     has_ipv6 = socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if has_ipv6 else socket.AF_INET
     try:

@@ -32,7 +32,8 @@ class Daemon:
             async with asyncio.timeout(_TIMEOUT):
                 # Unlike asyncio's own streams, this keeps the daemon's last output after a failed write.
                 loop = asyncio.get_running_loop()
-                connection = take_over(*await loop.create_unix_connection(asyncio.Protocol, self._path))
+                transport, protocol = await loop.create_unix_connection(asyncio.Protocol, self._path)
+                connection = take_over(transport, protocol)
                 return connection, await exchange(connection, "POST /pyswarm/login", head)
         except Unauthenticated:
             self._failures.add(address, monotonic())
@@ -43,14 +44,12 @@ class Daemon:
     async def forward(self, method: str, path: str, body: bytes, address: str) -> tuple[int, bytes]:
         """Make a call that needs no login, and return the status and the body of its response."""
         self._check(address)
+        headers = {**JSON, ADDRESS_HEADER: address}
+        connector = aiohttp.UnixConnector(self._path)
         try:
             async with (
-                aiohttp.ClientSession(
-                    connector=aiohttp.UnixConnector(self._path), timeout=aiohttp.ClientTimeout(_TIMEOUT)
-                ) as session,
-                session.request(
-                    method, f"http://daemon{path}", data=body, headers={**JSON, ADDRESS_HEADER: address}
-                ) as response,
+                aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(_TIMEOUT)) as session,
+                session.request(method, f"http://daemon{path}", data=body, headers=headers) as response,
             ):
                 if method == "POST" and 400 <= response.status < 500:
                     self._failures.add(address, monotonic())
@@ -60,7 +59,8 @@ class Daemon:
 
     async def user_socket(self, token: str, address: str) -> "UserSocket":
         """Return a socket whose connections belong to the token's user. Raises Unauthenticated."""
-        (_, writer), _ = await self.log_in(token, address)
+        connection, _ = await self.log_in(token, address)  # only checks the token
+        _, writer = connection
         writer.close()
         made = UserSocket(self, token, address)
         await made.start()

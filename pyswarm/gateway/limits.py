@@ -1,7 +1,7 @@
 """Limits what one client address can use."""
 
 from collections import deque
-from ipaddress import ip_address, ip_network
+from ipaddress import IPv6Address, ip_address, ip_network
 
 MOST_CONNECTIONS = 2_000
 MOST_PER_ADDRESS = 200
@@ -12,9 +12,11 @@ _MOST_REMEMBERED = 10_000
 
 
 def address_of(peer: str) -> str:
-    """Return a client's address without a zone, and that of IPv4 in its usual form."""
+    """Return a client's address without a zone. An IPv4-mapped address becomes plain IPv4."""
     address = ip_address(peer.partition("%")[0])
-    return str(getattr(address, "ipv4_mapped", None) or address)
+    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
+        return str(address.ipv4_mapped)
+    return str(address)
 
 
 def source_of(address: str) -> str:
@@ -29,11 +31,14 @@ class Failures:
         self._times: dict[str, deque[float]] = {}
 
     def add(self, address: str, now: float) -> None:
-        times = self._times.pop(source_of(address), None) or deque(maxlen=MOST_FAILURES)
+        source = source_of(address)
+        # Inserting the source again keeps the dictionary in the order of the last failures.
+        times = self._times.pop(source, None) or deque(maxlen=MOST_FAILURES)
         times.append(now)
-        self._times[source_of(address)] = times
+        self._times[source] = times
         if len(self._times) > _MOST_REMEMBERED:
-            del self._times[next(iter(self._times))]
+            oldest = next(iter(self._times))
+            del self._times[oldest]
 
     def blocks(self, address: str, now: float) -> bool:
         times = self._times.get(source_of(address))

@@ -35,7 +35,7 @@ class Settings:
     internal: str = field(repr=False)
     """The key and the certificate for clients, in PEM."""
     public: str = field(repr=False)
-    """Those for browsers; empty until they are issued."""
+    """The key and the certificate for browsers; empty until they are issued."""
 
 
 class Server:
@@ -44,6 +44,7 @@ class Server:
         self._open: dict[socket.socket, str] = {}
         """Maps connections to their sources. Some may be closed."""
         self._without_request = set[object]()
+        """The protocols of the connections that have not sent a request yet."""
         app = web.Application(middlewares=[self._check], client_max_size=MAX_BODY)
         app.router.add_get("/connect", self._connect)
         app.router.add_get("/root.pem", self._show_root)
@@ -67,8 +68,9 @@ class Server:
             if public is not None and name != INTERNAL_NAME:
                 connection.context = public
 
-        self._settings, self._context = settings, _context(settings.internal)
+        self._context = _context(settings.internal)
         self._context.sni_callback = choose
+        self._settings = settings
 
     @asynccontextmanager
     async def serving(self, listener: socket.socket) -> AsyncIterator[None]:
@@ -82,7 +84,7 @@ class Server:
             await self._runner.cleanup()
 
     async def _accept(self, listener: socket.socket) -> None:
-        """Close connections beyond the limits at once, before the cost of a handshake."""
+        """Accept connections. Close those beyond the limits at once, before the cost of a handshake."""
         listener.setblocking(False)
         starting = set[asyncio.Task[None]]()  # not a TaskGroup, which would end with the error of one connection
         try:
@@ -91,21 +93,28 @@ class Server:
                 with suppress(OSError):
                     connection, peer = await asyncio.get_running_loop().sock_accept(listener)
                     source = source_of(address_of(peer[0]))
-                    self._open = {other: its for other, its in self._open.items() if other.fileno() >= 0}
-                    sources = list(self._open.values())
-                    if len(sources) >= MOST_CONNECTIONS or sources.count(source) >= MOST_PER_ADDRESS:
+                    if self._is_at_limit(source):
                         connection.close()
                     else:
                         self._open[connection] = source
-                        starting.add(task := asyncio.create_task(self._begin(connection)))
+                        task = asyncio.create_task(self._begin(connection))
+                        starting.add(task)
                         task.add_done_callback(starting.discard)
         finally:
             for task in starting:
                 task.cancel()
 
+    def _is_at_limit(self, source: str) -> bool:
+        """Forget the closed connections, and return whether one more from `source` would be too many."""
+        self._open = {connection: origin for connection, origin in self._open.items() if connection.fileno() >= 0}
+        sources = list(self._open.values())
+        return len(sources) >= MOST_CONNECTIONS or sources.count(source) >= MOST_PER_ADDRESS
+
     async def _begin(self, connection: socket.socket) -> None:
+        """Make the TLS handshake, and close the connection if no request follows in time."""
         assert self._runner.server is not None
-        self._without_request.add(protocol := self._runner.server())
+        protocol = self._runner.server()
+        self._without_request.add(protocol)
         try:
             keep_alive(connection)
             transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
@@ -136,17 +145,18 @@ class Server:
         try:
             return await handler(request)
         except PyswarmError as error:
-            status = 401 if isinstance(error, Unauthenticated) else 429 if isinstance(error, ResourceExhausted) else 503
-            return json_response({"message": error.message}, status)
+            return json_response({"message": error.message}, _status_of(error))
 
     async def _connect(self, request: web.Request) -> web.StreamResponse:
         """Log in with the request's token, and join the connection with one to the daemon."""
         if request.headers.get("Upgrade") != PROTOCOL:
             return json_response({"message": f"send the header `Upgrade: {PROTOCOL}`"}, 400)
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
-        daemon, login = await self._daemon.log_in(token, address_of(request.remote or "::"))
-        if (transport := request.transport) is None:
-            daemon[1].close()
+        daemon, login = await self._daemon.log_in(token, _client_address(request))
+        transport = request.transport
+        if transport is None:
+            _, writer = daemon
+            writer.close()
         else:
             transport.write(f"{_UPGRADED}Content-Length: {len(login)}\r\n\r\n".encode() + login)
             await join(daemon, take_over(transport, request.protocol))
@@ -156,9 +166,21 @@ class Server:
         return web.Response(text=self._settings.root, content_type="application/x-pem-file")
 
     async def _forward_login(self, request: web.Request) -> web.Response:
-        path, address = f"/pyswarm/login/{request.match_info['call']}", address_of(request.remote or "::")
-        status, body = await self._daemon.forward(request.method, path, await request.read(), address)
+        path = f"/pyswarm/login/{request.match_info['call']}"
+        status, body = await self._daemon.forward(request.method, path, await request.read(), _client_address(request))
         return web.Response(status=status, body=body, headers={**JSON, "Cache-Control": "no-store"})
+
+
+def _client_address(request: web.Request) -> str:
+    return address_of(request.remote or "::")
+
+
+def _status_of(error: PyswarmError) -> int:
+    if isinstance(error, Unauthenticated):
+        return 401
+    if isinstance(error, ResourceExhausted):
+        return 429
+    return 503
 
 
 def _context(pem: str) -> ssl.SSLContext:

@@ -41,9 +41,10 @@ class Sessions:
 
     def caller_of(self, request: web.Request) -> Caller | None:
         """Return the user of the request's connection, if any. Raises Unauthenticated if its token has ended."""
-        if (known := self._callers.get(request.transport) if request.transport else None) is None:
+        if request.transport is None or request.transport not in self._callers:
             return None
-        if (caller := self._current(known)) is None:
+        caller = self._current(self._callers[request.transport])
+        if caller is None:
             raise InvalidToken
         self.bind(request, caller)
         return caller
@@ -76,7 +77,8 @@ class Sessions:
 
     def _current(self, caller: Caller) -> Caller | None:
         """Return the caller with its present rights, or None if its token has ended."""
-        if (view := self._node.view()) is None or gateway_of(view) is None:
+        view = self._node.view()
+        if view is None or gateway_of(view) is None:
             return None
         try:
             user, _ = find_token(view, caller.token.digest, time_ns())
@@ -92,7 +94,8 @@ async def log_in(request: web.Request) -> web.Response:
     """Bind the user of the token in the header `Authorization` to this connection."""
     view, _ = await control(request).read_state()
     secret = request.headers.get("Authorization", "").removeprefix("Bearer ")
-    caller = _caller(request, view, *find_token(view, digest_of(secret), time_ns()))
+    user, token = find_token(view, digest_of(secret), time_ns())
+    caller = _caller(request, view, user, token)
     request.app[SESSIONS].bind(request, caller)
     return json_response(_show(view, caller))
 
@@ -102,24 +105,29 @@ async def accept_invitation(request: web.Request) -> web.Response:
     fields = Fields(await read_body(request))
     view, _ = await control(request).read_state()
     user, invitation = find_token(view, digest_of(fields.text("Invitation")), time_ns(), is_invitation=True)
-    parent = find_token(view, invitation.parent, time_ns())[1] if invitation.parent else None
-    lifetime = parent.expires_at - time_ns() if parent else TOKEN_LIFETIME
+    lifetime = TOKEN_LIFETIME
+    if invitation.parent:
+        _, parent = find_token(view, invitation.parent, time_ns())
+        lifetime = parent.expires_at - time_ns()
     change = TokenChange(added=Token(parent=invitation.parent), removed=(invitation.digest,))
     return await logged_in(request, user, lifetime, fields.text("Device"), change)
 
 
 async def logged_in(request: web.Request, user: User, lifetime: int, device: str, change: TokenChange) -> web.Response:
     """Issue a token for `lifetime` (ns) in one transaction with `change`, and return the response that has it."""
-    secret, token = new_token(replace(change.added or Token(), expires_at=time_ns() + lifetime, device=device))
+    wanted = replace(change.added or Token(), expires_at=time_ns() + lifetime, device=device)
+    secret, token = new_token(wanted)
     await control(request).change_tokens(replace(change, user_id=user.id, added=token))
     view, _ = await control(request).read_state()
-    caller = request[LOGIN] = _caller(request, view, user, token)
+    caller = _caller(request, view, user, token)
+    request[LOGIN] = caller
     return json_response({**_show(view, caller), "Token": secret})
 
 
 async def terminal_files(request: web.Request) -> web.Response:
     """Return the packed files of the dashboard's terminal."""
-    gateway = gateway_of((await control(request).read_state()).view)
+    view, _ = await control(request).read_state()
+    gateway = gateway_of(view)
     if gateway is None or not gateway.spec.terminal:
         raise web.HTTPNotFound
     return web.Response(body=gateway.spec.terminal)
@@ -127,12 +135,14 @@ async def terminal_files(request: web.Request) -> web.Response:
 
 async def show_own(request: web.Request) -> web.Response:
     """Return the caller's name, roles and token."""
-    return json_response(_show((await control(request).read_state()).view, request[CALLER]))
+    view, _ = await control(request).read_state()
+    return json_response(_show(view, request[CALLER]))
 
 
 async def invite_self(request: web.Request) -> web.Response:
     """Return a `Link` with which the caller logs in on another device. That login ends with the caller's token."""
-    caller, (view, _) = request[CALLER], await control(request).read_state()
+    caller = request[CALLER]
+    view, _ = await control(request).read_state()
     wanted = Token(expires_at=time_ns() + _OWN_INVITATION, is_invitation=True, parent=caller.token.digest)
     return await issue_link(request, view, caller.user_id, wanted)
 

@@ -5,6 +5,7 @@ import json
 import os
 import socket
 import sys
+from dataclasses import dataclass, field
 from pathlib import Path
 from time import time_ns
 
@@ -26,23 +27,33 @@ _RENEWAL = 24 * 3600 * SECOND
 _COMMAND = (sys.executable, "-P", "-m", "pyswarm.gateway")
 
 
+@dataclass(frozen=True, slots=True)
+class _Settings:
+    spec: GatewaySpec
+    root: Certificate
+    public: bytes = field(repr=False)
+    """The key and the certificate for browsers; empty until they are issued."""
+
+
 async def serve_users(node: NodeApi, path: Path) -> None:
     """Run the gateway, with a socket at the absolute `path`, until it is disabled or gets another port.
 
     Raises FailedPrecondition if the process ends.
     """
-    if (wanted := _wanted(node)) is None:
+    settings = _read_settings(node)
+    if settings is None:
         return
     app = make_users_app(node)
-    server, (ours, theirs) = Server(app, path), socket.socketpair()
+    server = Server(app, path)
+    ours, theirs = socket.socketpair()
     watching = asyncio.create_task(app[SESSIONS].watch())
     try:
         await server.start()
         os.chown(path, GATEWAY_USER, -1)
-        command = (*_COMMAND, str(wanted[0].port), path)
+        command = (*_COMMAND, str(settings.spec.port), path)
         async with started(command, grace=1, environment=_environment(), stdin=theirs.fileno()) as program:
             ending = asyncio.create_task(_relay_log(program))
-            await _send_settings(node, wanted[0].port, ours, ending)
+            await _send_settings(node, settings.spec.port, ours, ending)
             if ending.done():
                 raise FailedPrecondition(ending.result() or "its process has ended")
             ending.cancel()
@@ -57,26 +68,42 @@ async def _send_settings(node: NodeApi, port: int, channel: socket.socket, endin
     """Send a line with the settings at each change, and a new certificate each day."""
     channel.setblocking(False)
     sent = None
-    while not ending.done() and (wanted := _wanted(node)) is not None and wanted[0].port == port:
-        spec, root, public = wanted
-        if sent != (state := (spec.host, root.chain, public, time_ns() // _RENEWAL)):
-            own = issue_leaf(INTERNAL_NAME, root, time_ns())
-            texts = {"root": root.chain, "internal": own.key + own.chain, "public": public}
-            line = json.dumps({"host": spec.host, **{key: text.decode() for key, text in texts.items()}})
-            await asyncio.get_running_loop().sock_sendall(channel, line.encode() + b"\n")
+    while not ending.done():
+        settings = _read_settings(node)
+        if settings is None or settings.spec.port != port:
+            return
+        day = time_ns() // _RENEWAL
+        state = (settings.spec.host, settings.root.chain, settings.public, day)
+        if state != sent:
+            await asyncio.get_running_loop().sock_sendall(channel, _settings_line(settings))
             sent = state
         await asyncio.wait([ending], timeout=_POLL_SECONDS)
 
 
-def _wanted(node: NodeApi) -> tuple[GatewaySpec, Certificate, bytes] | None:
-    """Return the settings, the root, and the key and certificate for browsers. Return None if no gateway shall run."""
-    if (view := node.view()) is None:
+def _settings_line(settings: _Settings) -> bytes:
+    """Return the line of JSON for the gateway, with a newly issued certificate for clients."""
+    internal = issue_leaf(INTERNAL_NAME, settings.root, time_ns())
+    values = {
+        "host": settings.spec.host,
+        "root": settings.root.chain.decode(),
+        "internal": (internal.key + internal.chain).decode(),
+        "public": settings.public.decode(),
+    }
+    return json.dumps(values).encode() + b"\n"
+
+
+def _read_settings(node: NodeApi) -> _Settings | None:
+    """Return the gateway's settings, or None if no gateway shall run."""
+    view = node.view()
+    if view is None:
         return None
-    gateway, root = gateway_of(view), view.named(Certificate, ROOT)
+    gateway = gateway_of(view)
+    root = view.named(Certificate, ROOT)
     if gateway is None or root is None or not root.chain:
         return None
-    public = view.named(Certificate, gateway.spec.host)
-    return gateway.spec, root, public.key + public.chain if public else b""
+    certificate = view.named(Certificate, gateway.spec.host)
+    public = certificate.key + certificate.chain if certificate else b""
+    return _Settings(gateway.spec, root, public)
 
 
 async def _relay_log(program: Program) -> str:

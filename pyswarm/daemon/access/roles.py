@@ -9,16 +9,48 @@ from pyswarm.daemon.access import team_handlers as own
 from pyswarm.daemon.api.endpoints import ROUTES
 from pyswarm.daemon.api.start_endpoints import Route
 
-_LISTS = (
-    *("/nodes", "/services", "/tasks", "/secrets", "/configs", "/networks"),
-    *("/pyswarm/volumes", "/pyswarm/certificates", "/pyswarm/backup-targets", "/pyswarm/teams"),
-)
 _VIEWER = (
-    *(f"GET {path}{rest}" for path in _LISTS for rest in ("", "/{ref}")),
-    *(f"GET {path}" for path in ("/_ping", "/version", "/info", "/swarm", "/events")),
-    *(f"GET /pyswarm/{word}" for word in ("findings", "risks", "status", "watch", "routes", "router", "paths")),
-    *(f"GET /pyswarm/{word}" for word in ("stats", "stats/autoscale", "stats/routes", "gateway", "services/logs")),
-    *(f"GET /pyswarm/services/{{ref}}/{word}" for word in ("explain", "findings", "history", "volumes")),
+    "GET /nodes",
+    "GET /nodes/{ref}",
+    "GET /services",
+    "GET /services/{ref}",
+    "GET /tasks",
+    "GET /tasks/{ref}",
+    "GET /secrets",
+    "GET /secrets/{ref}",
+    "GET /configs",
+    "GET /configs/{ref}",
+    "GET /networks",
+    "GET /networks/{ref}",
+    "GET /pyswarm/volumes",
+    "GET /pyswarm/volumes/{ref}",
+    "GET /pyswarm/certificates",
+    "GET /pyswarm/certificates/{ref}",
+    "GET /pyswarm/backup-targets",
+    "GET /pyswarm/backup-targets/{ref}",
+    "GET /pyswarm/teams",
+    "GET /pyswarm/teams/{ref}",
+    "GET /_ping",
+    "GET /version",
+    "GET /info",
+    "GET /swarm",
+    "GET /events",
+    "GET /pyswarm/findings",
+    "GET /pyswarm/risks",
+    "GET /pyswarm/status",
+    "GET /pyswarm/watch",
+    "GET /pyswarm/routes",
+    "GET /pyswarm/router",
+    "GET /pyswarm/paths",
+    "GET /pyswarm/stats",
+    "GET /pyswarm/stats/autoscale",
+    "GET /pyswarm/stats/routes",
+    "GET /pyswarm/gateway",
+    "GET /pyswarm/services/logs",
+    "GET /pyswarm/services/{ref}/explain",
+    "GET /pyswarm/services/{ref}/findings",
+    "GET /pyswarm/services/{ref}/history",
+    "GET /pyswarm/services/{ref}/volumes",
     "HEAD /_ping",
     "GET /pyswarm/teams/{ref}/usage",
     "GET /services/{ref}/logs",
@@ -32,18 +64,55 @@ _VIEWER = (
     "POST /pyswarm/certificates/root",
 )
 _CONTAINER_CALLS = (
-    *(f"GET /containers/{{ref}}/{word}" for word in ("json", "top", "stats", "logs")),
-    *(f"POST /containers/{{ref}}/{word}" for word in ("exec", "attach", "resize", "wait", "kill")),
+    "GET /containers/{ref}/json",
+    "GET /containers/{ref}/top",
+    "GET /containers/{ref}/stats",
+    "GET /containers/{ref}/logs",
+    "POST /containers/{ref}/exec",
+    "POST /containers/{ref}/attach",
+    "POST /containers/{ref}/resize",
+    "POST /containers/{ref}/wait",
+    "POST /containers/{ref}/kill",
 )
-_COMMAND_CALLS = ("POST /exec/{ref}/start", "POST /exec/{ref}/resize", "GET /exec/{ref}/json")
+_COMMAND_CALLS = (
+    "POST /exec/{ref}/start",
+    "POST /exec/{ref}/resize",
+    "GET /exec/{ref}/json",
+)
 _DEPLOYER = (
-    *(f"POST /{noun}/{rest}" for noun in ("services", "secrets", "configs") for rest in ("create", "{ref}/update")),
-    *(f"DELETE /{noun}/{{ref}}" for noun in ("services", "secrets", "configs", "networks", "pyswarm/volumes")),
-    *(f"POST /pyswarm/{noun}/{{ref}}/{word}" for noun in ("secrets", "configs") for word in ("versions", "compare")),
-    *(f"POST /pyswarm/services/{word}" for word in ("check", "dry-run", "volumes", "{ref}/promote", "{ref}/rebalance")),
-    *(f"POST /pyswarm/stacks/{{stack}}/{word}" for word in ("releases", "rollback", "cancel")),
-    *(f"POST /pyswarm/volumes/{{ref}}/{word}" for word in ("update", "move", "cancel", "backup", "restore")),
-    *(f"POST /pyswarm/{word}" for word in ("runs", "networks/check", "routes/check", "blobs/missing", "images")),
+    "POST /services/create",
+    "POST /services/{ref}/update",
+    "POST /secrets/create",
+    "POST /secrets/{ref}/update",
+    "POST /configs/create",
+    "POST /configs/{ref}/update",
+    "DELETE /services/{ref}",
+    "DELETE /secrets/{ref}",
+    "DELETE /configs/{ref}",
+    "DELETE /networks/{ref}",
+    "DELETE /pyswarm/volumes/{ref}",
+    "POST /pyswarm/secrets/{ref}/versions",
+    "POST /pyswarm/secrets/{ref}/compare",
+    "POST /pyswarm/configs/{ref}/versions",
+    "POST /pyswarm/configs/{ref}/compare",
+    "POST /pyswarm/services/check",
+    "POST /pyswarm/services/dry-run",
+    "POST /pyswarm/services/volumes",
+    "POST /pyswarm/services/{ref}/promote",
+    "POST /pyswarm/services/{ref}/rebalance",
+    "POST /pyswarm/stacks/{stack}/releases",
+    "POST /pyswarm/stacks/{stack}/rollback",
+    "POST /pyswarm/stacks/{stack}/cancel",
+    "POST /pyswarm/volumes/{ref}/update",
+    "POST /pyswarm/volumes/{ref}/move",
+    "POST /pyswarm/volumes/{ref}/cancel",
+    "POST /pyswarm/volumes/{ref}/backup",
+    "POST /pyswarm/volumes/{ref}/restore",
+    "POST /pyswarm/runs",
+    "POST /pyswarm/networks/check",
+    "POST /pyswarm/routes/check",
+    "POST /pyswarm/blobs/missing",
+    "POST /pyswarm/images",
     "POST /networks/create",
     "POST /pyswarm/port-forward/{ref}",
     "PUT /pyswarm/blobs/{digest}",
@@ -68,5 +137,12 @@ _HANDLERS: Mapping[str, Handler] = {
     "GET /pyswarm/router": own.inspect_router,
     "POST /pyswarm/certificates/root": own.keep_root,
 }
-TEAM_ROUTES: tuple[Route, ...] = tuple((key.split()[0], key.split()[1], _HANDLERS[key]) for key in ROLES)
+
+
+def _route(key: str) -> Route:
+    method, path = key.split()
+    return method, path, _HANDLERS[key]
+
+
+TEAM_ROUTES = tuple(_route(key) for key in ROLES)
 ROLE_OF_HANDLER = {_HANDLERS[key]: role for key, role in ROLES.items()}

@@ -55,7 +55,8 @@ class TeamStreams:
         return None
 
     def _task(self, task_id: str) -> Task:
-        if (task := self._control.visible.view.task(task_id)) is None:
+        task = self._control.visible.view.task(task_id)
+        if task is None:
             raise NotFound(f"task {task_id} not found")
         return task
 

@@ -22,7 +22,8 @@ def main() -> int:
         return 0
     kind = apprise.NotifyType.SUCCESS if request["is_end"] else apprise.NotifyType.FAILURE
     # For plain text, apprise escapes what the receiver would take for markup.
-    return int(not receivers.notify(request["body"], request["title"], kind, body_format=apprise.NotifyFormat.TEXT))
+    is_sent = receivers.notify(request["body"], request["title"], kind, body_format=apprise.NotifyFormat.TEXT)
+    return 0 if is_sent else 1
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Sends one message or heartbeat. Each function returns why it has failed, without the URL, or an empty text."""
+"""Sends one message or heartbeat. The result is the reason for a failure, without the URL; empty after a success."""
 
 import asyncio
 import json
@@ -21,6 +21,10 @@ TIMEOUT = 30.0
 """In seconds."""
 _PROGRAM = Path(__file__).with_name("apprise_process.py")
 _LONGEST_ERROR = 300
+_MASK = "***"
+_WORD = re.compile(r"[^\W_]+")
+_JOINED_MASKS = re.compile(r"\*\*\*(\S*\*\*\*)?")
+_ANY_URL = re.compile(r"\S+://\S+")
 
 
 async def check_url(url: str) -> str:
@@ -43,8 +47,12 @@ async def send(url: str, message: Notification) -> str:
         return f"cannot start Python: {error.strerror}"
     finally:
         os.close(request)
-    lines = [*output.decode(errors="replace").splitlines()[:1], *crash.decode(errors="replace").splitlines()[-1:]]
-    return without_parts(url, "; ".join(lines) or "the receiver has refused the message") if code else ""
+    if not code:
+        return ""
+    first_warning = output.decode(errors="replace").splitlines()[:1]
+    exception = crash.decode(errors="replace").splitlines()[-1:]
+    reason = "; ".join(first_warning + exception)
+    return without_parts(url, reason or "the receiver has refused the message")
 
 
 async def beat(url: str) -> str:
@@ -63,8 +71,13 @@ async def beat(url: str) -> str:
 def without_parts(url: str, text: str) -> str:
     """Return `text` without any word of the URL after its scheme. Which of them is the token depends on the service."""
     rest = url.partition("://")[2]
-    words = {word.lower() for word in re.findall(r"[^\W_]+", f"{rest} {unquote(rest)}")}
-    hidden = re.sub(r"[^\W_]+", lambda word: "***" if word[0].lower() in words else word[0], text)
-    return shortened(
-        printable(re.sub(r"\S+://\S+", "***", re.sub(r"\*\*\*(\S*\*\*\*)?", "***", hidden))), _LONGEST_ERROR
-    )
+    url_words = {word.lower() for word in _WORD.findall(f"{rest} {unquote(rest)}")}
+
+    def mask(match: re.Match[str]) -> str:
+        word = match[0]
+        return _MASK if word.lower() in url_words else word
+
+    text = _WORD.sub(mask, text)
+    text = _JOINED_MASKS.sub(_MASK, text)
+    text = _ANY_URL.sub(_MASK, text)
+    return shortened(printable(text), _LONGEST_ERROR)

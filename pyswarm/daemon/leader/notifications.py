@@ -23,12 +23,14 @@ CHECK_SECONDS = 10.0
 HEARTBEAT_SECONDS = 60.0
 _PAUSE_FACTOR = 20
 """In a large cluster, the pause between two checks is this multiple of their CPU time."""
-_FIRST_RETRY, _LONGEST_RETRY = 5.0, 300.0
+_FIRST_RETRY = 5.0
+_LONGEST_RETRY = 300.0
 
 
 def signed(view: View, message: Notification) -> Notification:
     """Return the message with its sender, because one receiver may serve several clusters."""
-    sender = f"Sent by {os.uname().nodename}, in the cluster {view.cluster.id[:12] if view.cluster else ''}"
+    cluster_id = view.cluster.id[:12] if view.cluster else ""
+    sender = f"Sent by {os.uname().nodename}, in the cluster {cluster_id}"
     return replace(message, body=f"{message.body}\n\n{sender}")
 
 
@@ -40,7 +42,8 @@ class Notifications:
         self._store = manager.store
 
     async def run(self) -> None:
-        damping, senders = Damping(time.time_ns()), dict[str, asyncio.Task[None]]()
+        damping = Damping(time.time_ns())
+        senders: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
                 begin = time.thread_time()
@@ -49,17 +52,21 @@ class Notifications:
                         await self._check(damping)
                 senders = {key: task for key, task in senders.items() if not task.done()}
                 for notifier in self._store.all(Notifier):
-                    if notifier.id not in senders and (notifier.queue or notifier.spec.is_heartbeat):
+                    if notifier.id not in senders and _has_work(notifier):
                         senders[notifier.id] = group.create_task(self._serve(notifier.id))
-                await asyncio.sleep(max(CHECK_SECONDS, _PAUSE_FACTOR * (time.thread_time() - begin)))
+                cpu_seconds = time.thread_time() - begin
+                await asyncio.sleep(max(CHECK_SECONDS, _PAUSE_FACTOR * cpu_seconds))
 
     async def _check(self, damping: Damping) -> None:
         of_objects, of_services = await findings_of(self._manager.control, {})
         now = time.time_ns()
-        due = damping.observe(problems_in(self._store, merged([*of_objects, *of_services]), now), now)
+        findings = merged([*of_objects, *of_services])
+        problems = problems_in(self._store, findings, now)
+        due = damping.observe(problems, now)
 
         def enqueue(notifier_id: str, tx: Transaction) -> None:
-            if (notifier := tx.get(Notifier, notifier_id)) is not None:
+            notifier = tx.get(Notifier, notifier_id)
+            if notifier is not None:
                 changed = with_news(tx, notifier, due, partial(damping.has_ended, now=now), now)
                 if changed != notifier:
                     tx.update(changed)
@@ -74,9 +81,11 @@ class Notifications:
         with suppress(*WITHOUT_QUORUM):  # the next check starts this task again
             while notifier := await self._with_work(notifier_id):
                 if notifier.spec.is_heartbeat:
-                    error, pause = await delivery.beat(notifier.spec.url), HEARTBEAT_SECONDS
+                    error = await delivery.beat(notifier.spec.url)
+                    pause = HEARTBEAT_SECONDS
                 else:
-                    error = await delivery.send(notifier.spec.url, signed(self._store, next_message(notifier)))
+                    message = signed(self._store, next_message(notifier))
+                    error = await delivery.send(notifier.spec.url, message)
                     pause = backoff.next() if error else 0
                 await self._manager.replicator.update(
                     partial(record_attempt, sent=notifier, error=error, now=time.time_ns())
@@ -87,4 +96,8 @@ class Notifications:
         """Return the notifier if it has something to send. A quorum confirms first that this manager still leads."""
         view, _ = await self._manager.control.read_state()
         notifier = view.get(Notifier, notifier_id)
-        return notifier if notifier is not None and (notifier.queue or notifier.spec.is_heartbeat) else None
+        return notifier if notifier is not None and _has_work(notifier) else None
+
+
+def _has_work(notifier: Notifier) -> bool:
+    return bool(notifier.queue) or notifier.spec.is_heartbeat

@@ -67,18 +67,26 @@ async def prune(request: web.Request) -> web.Response:
     The body may set `MinAge` (nanoseconds; default one hour), the number of builds to `Keep` of each name (default 5),
     and `DryRun`.
     """
-    cluster, body = control(request), await read_body(request)
+    cluster = control(request)
+    body = await read_body(request)
     if body is None:
         raise InvalidArgument("the body is null: send an object, such as {}")
     fields = Fields(body)
-    min_age, keep, is_dry_run = fields.maybe_integer("MinAge"), fields.maybe_integer("Keep"), fields.flag("DryRun")
+    min_age = fields.maybe_integer("MinAge")
+    if min_age is None:
+        min_age = MIN_AGE
+    keep = fields.maybe_integer("Keep")
+    if keep is None:
+        keep = KEPT_BUILDS
+    is_dry_run = fields.flag("DryRun")
     fields.refuse_others()
-    limits = MIN_AGE if min_age is None else min_age, KEPT_BUILDS if keep is None else keep
     await cluster.check_kind(Image)
-    pruned = [] if is_dry_run else await cluster.prune_images(*limits)
-    view, now = await cluster.read_state()
     if is_dry_run:
-        pruned = unused_images(view, now, *limits)
+        view, now = await cluster.read_state()
+        pruned = unused_images(view, now, min_age, keep)
+    else:
+        pruned = await cluster.prune_images(min_age, keep)
+        view, _ = await cluster.read_state()
     gone = {image.id for image in pruned}
     kept = [image for image in view.all(Image) if image.id not in gone]
     return json_response(

@@ -45,10 +45,13 @@ async def forget(request: web.Request) -> web.Response:
 
 def _show(view: View, path: HostPath, with_nodes: bool) -> api.HostPath:
     uses = users_of(view, path.spec.name)
-    nodes, problem = None, None
+    nodes = None
+    reason = None
     if with_nodes:
-        nodes = sorted(hostname_of(node) for node in view.nodes() if any(admits(use, node) for use in uses))
-        problem = access.reason if (access := problem_of(view, path)) is not None else ""
+        admitted = [node for node in view.nodes() if any(admits(use, node) for use in uses)]
+        nodes = sorted(hostname_of(node) for node in admitted)
+        problem = problem_of(view, path)
+        reason = "" if problem is None else problem.reason
     return {
         **show_meta(path.id, path.meta),
         "Path": path.spec.name,
@@ -56,5 +59,5 @@ def _show(view: View, path: HostPath, with_nodes: bool) -> api.HostPath:
         "Hostname": path.hostname if path.is_home else "",
         "Services": sorted({use.service.spec.name for use in uses}),
         "Targets": sorted_by_key(path.targets),
-        **omit_none(Nodes=nodes, Problem=problem),
+        **omit_none(Nodes=nodes, Problem=reason),
     }

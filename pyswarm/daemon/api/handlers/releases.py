@@ -104,30 +104,47 @@ async def inspect(request: web.Request) -> web.Response:
 
 
 async def _submit(request: web.Request, read: Callable[[Fields, str, str], ReleaseRequest]) -> web.Response:
-    cluster, is_dry, by = control(request), flag(request, "dryRun"), author(request)
-    try:
-        fields = Fields(parse_json(await request.clone(client_max_size=_MAX_BODY).read(), "the request body"))
-    except web.HTTPRequestEntityTooLarge:
-        raise ApiError(413, f"a release's request can have {format_size(_MAX_BODY)}: split the stack") from None
-    request_id, wanted = fields.text("RequestID").encode(), read(fields, request.match_info["stack"], by)
+    cluster = control(request)
+    is_dry_run = flag(request, "dryRun")
+    by = author(request)
+    fields = await _read_large_body(request)
+    request_id = fields.text("RequestID").encode() or new_request_id()
+    wanted = read(fields, request.match_info["stack"], by)
     fields.refuse_others()
     if CALLER in request:  # a client can state any name
-        wanted = replace(wanted, options=replace(wanted.options, client_user=request[CALLER].name, client_host=""))
+        options = replace(wanted.options, client_user=request[CALLER].name, client_host="")
+        wanted = replace(wanted, options=options)
+
     view, _ = await cluster.read_state()
     before = services_of(view, wanted.stack)
-    result = await cluster.submit_release(wanted, request_id or new_request_id(), is_dry)
-    release, is_new = result.release, result.outcome == Outcome.CREATED
-    if release is not None and is_new and not is_dry:
-        log_change(request, release.name, "release", [member.name for member in changed_services(release)])
+    result = await cluster.submit_release(wanted, request_id, is_dry_run)
+    release = result.release
+    is_new = result.outcome == Outcome.CREATED
+    is_stored = is_new and not is_dry_run
+
+    shown = None
+    warnings: list[str] = []
+    if release is not None:
+        if is_stored:
+            log_change(request, release.name, "release", [member.name for member in changed_services(release)])
+        shown = show_release(release, {}, with_specs=is_dry_run)
+        if is_new:
+            warnings = list(dict.fromkeys(_warnings(request, release, before)))
     body: api.ReleaseResult = {
         "Outcome": result.outcome,
-        **omit_zero(
-            Release=show_release(release, {}, with_specs=is_dry) if release else None, Skipped=list(result.skipped)
-        ),
+        **omit_zero(Release=shown, Skipped=list(result.skipped)),
         "Objects": [show_object(item) for item in result.objects],
-        "Warnings": list(dict.fromkeys(_warnings(request, release, before))) if release and is_new else [],
+        "Warnings": warnings,
     }
-    return json_response(body, status=201 if is_new and not is_dry else 200)
+    return json_response(body, status=201 if is_stored else 200)
+
+
+async def _read_large_body(request: web.Request) -> Fields:
+    try:
+        data = await request.clone(client_max_size=_MAX_BODY).read()
+    except web.HTTPRequestEntityTooLarge:
+        raise ApiError(413, f"a release's request can have {format_size(_MAX_BODY)}: split the stack") from None
+    return Fields(parse_json(data, "the request body"))
 
 
 def _warnings(request: web.Request, release: Release, before: Mapping[str, Service]) -> Iterator[str]:

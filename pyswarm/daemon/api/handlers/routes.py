@@ -1,6 +1,7 @@
 """The routes of services."""
 
 import asyncio
+from collections.abc import Callable, Iterator
 
 from aiohttp import web
 
@@ -40,22 +41,29 @@ async def list_routes(request: web.Request) -> web.StreamResponse:
     the healthy tasks. `Certificate` has the `Issuer` and `NotAfter` of the certificate that is served, if any.
     `Answers` is whether the route works, and `Findings` say why not.
     """
-    cluster, matches = control(request), route_filter(filters(request))
+    cluster = control(request)
+    matches = route_filter(filters(request))
     view, now = await cluster.read_state()
     services = [service for service in view.services() if settings_of(service.spec).routes]
-    routing, shown = await routing_of(cluster, services), []
+    routing = await routing_of(cluster, services)
+    shown: list[api.Route] = []
     for start in range(0, len(services), _SERVICES_PER_STEP):
         await asyncio.sleep(0)
         check = RouteCheck(request.get(WHOLE_VIEW, view), routing, now)
         for service in services[start : start + _SERVICES_PER_STEP]:
-            routes, tasks = settings_of(service.spec).routes, view.tasks_of_service(service.id)
-            servers = [server for task in tasks if (server := server_of(view, task, service, routes))]
-            shown += [
-                _show(view, service, route, findings, sum(bool(item.port_for(route)) for item in servers))
-                for route, findings in check.of_routes(service)
-                if matches(service, route)
-            ]
+            shown += _show_routes(view, service, check, matches)
     return await list_response(request, shown, lambda item: item)
+
+
+def _show_routes(
+    view: View, service: Service, check: RouteCheck, matches: Callable[[Service, Route], bool]
+) -> Iterator[api.Route]:
+    routes = settings_of(service.spec).routes
+    servers = [server_of(view, task, service, routes) for task in view.tasks_of_service(service.id)]
+    for route, findings in check.of_routes(service):
+        if matches(service, route):
+            serving = [server for server in servers if server and server.port_for(route)]
+            yield _show(view, service, route, findings, len(serving))
 
 
 def _show(view: View, service: Service, route: Route, findings: list[Finding], servers: int) -> api.Route:

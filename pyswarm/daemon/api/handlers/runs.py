@@ -157,7 +157,11 @@ class _Session:
             await self._writer.drain()
 
     async def _read_input(self) -> None:
-        """Return when the client has gone. Because of its window, unread input does not hide that."""
+        """Queue the client's input, and return when the client disconnects.
+
+        The client sends at most INPUT_WINDOW unconfirmed frames, which fit into the queue. So a disconnect is noticed
+        even if the command reads no input.
+        """
         frames = FrameParser()
         while chunk := await self._reader.read(MAX_DATA):
             for _, data in frames.feed(chunk):

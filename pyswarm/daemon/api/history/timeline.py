@@ -119,43 +119,69 @@ class _Past:
             self._claimants.pop(task_id, None)
 
     def take(self, at: int, event: Event) -> None:
+        """Add the steps of `event`, and go on to the state after it."""
         match event.object:
             case Node() as node:
-                for step in _node_steps(event, node) if node.id in self._used else ():
-                    self.add(at, step)
-                if isinstance(event.old, Node) and _goes_down(event.old, node):
-                    self._add_waiting(at, node)
-                if event.kind is EventKind.DELETE:
-                    self._nodes.pop(node.id, None)
-                else:
-                    self._nodes[node.id] = node
+                self._take_node(at, event, node)
             case Service() as service if service.id == self._service_id:
-                for step in self._service_steps(event, service):
-                    self.add(at, step)
-                self._service = None if event.kind is EventKind.DELETE else service
-            case Task() as task if event.kind is not EventKind.DELETE:
-                for step in self._task_steps(event.old if isinstance(event.old, Task) else Task(), task):
-                    self.add(at, step, task)
-                self._put_task(task.id, task)
+                self._take_service(at, event, service)
             case Task() as task:
-                self._put_task(task.id, None)
-            case HostPath() as path if event.kind is not EventKind.DELETE:
-                if self._service is not None and path.spec.name in paths_in(self._service.spec.task):
-                    for step in folder_steps(self._paths.get(path.id), path):
-                        self.add(at, step)
-                self._put_path(path.id, path)
+                self._take_task(at, event, task)
             case HostPath() as path:
-                self._put_path(path.id, None)
+                self._take_path(at, event, path)
             case Certificate() as certificate if certificate.spec.name in self._certificates():
-                for step in certificate_steps(event.old if isinstance(event.old, Certificate) else None, certificate):
-                    self.add(at, step)
+                self._take_certificate(at, event, certificate)
             case Volume() as volume if self._uses(volume.spec.name):
-                old = event.old if isinstance(event.old, Volume) else None
-                for step in volume_steps(old, None if event.kind is EventKind.DELETE else volume, self._hosts):
-                    self.add(at, step)
-                for step in failed_runs(old or volume, volume):
-                    self.occurrences.append(Occurrence(at, step, Place("", volume.spec.name, volume.spec.name)))
-                self._volumes[volume.spec.name] = volume
+                self._take_volume(at, event, volume)
+
+    def _take_node(self, at: int, event: Event, node: Node) -> None:
+        if node.id in self._used:
+            for step in _node_steps(event, node):
+                self.add(at, step)
+        if isinstance(event.old, Node) and _goes_down(event.old, node):
+            self._add_waiting(at, node)
+        if event.kind is EventKind.DELETE:
+            self._nodes.pop(node.id, None)
+        else:
+            self._nodes[node.id] = node
+
+    def _take_service(self, at: int, event: Event, service: Service) -> None:
+        for step in self._service_steps(event, service):
+            self.add(at, step)
+        self._service = None if event.kind is EventKind.DELETE else service
+
+    def _take_task(self, at: int, event: Event, task: Task) -> None:
+        if event.kind is EventKind.DELETE:
+            self._put_task(task.id, None)
+            return
+        old = event.old if isinstance(event.old, Task) else Task()
+        for step in self._task_steps(old, task):
+            self.add(at, step, task)
+        self._put_task(task.id, task)
+
+    def _take_path(self, at: int, event: Event, path: HostPath) -> None:
+        if event.kind is EventKind.DELETE:
+            self._put_path(path.id, None)
+            return
+        if self._service is not None and path.spec.name in paths_in(self._service.spec.task):
+            for step in folder_steps(self._paths.get(path.id), path):
+                self.add(at, step)
+        self._put_path(path.id, path)
+
+    def _take_certificate(self, at: int, event: Event, certificate: Certificate) -> None:
+        old = event.old if isinstance(event.old, Certificate) else None
+        for step in certificate_steps(old, certificate):
+            self.add(at, step)
+
+    def _take_volume(self, at: int, event: Event, volume: Volume) -> None:
+        name = volume.spec.name
+        old = event.old if isinstance(event.old, Volume) else None
+        new = None if event.kind is EventKind.DELETE else volume
+        for step in volume_steps(old, new, self._hosts):
+            self.add(at, step)
+        for step in failed_runs(old or volume, volume):
+            self.occurrences.append(Occurrence(at, step, Place("", name, name)))
+        self._volumes[name] = volume
 
     def _certificates(self) -> set[str]:
         """Return the names of the certificates that the service's routes need at this point."""

@@ -17,6 +17,8 @@ _WITHOUT_CHANGE = re.compile(
     r"|PUT (blobs|builds/pieces)/[^/]+"
 )
 _WITH_DRY_RUN = re.compile(r"POST stacks/[^/]+/(releases|rollback)")
+_INTENTS = ("deploy", "remove", "rollback", "run")
+"""The changes of a stack that a command begins with a dry run. If that is refused, no other request follows."""
 _ACTIONS = {
     "backup read": "backup",
     "container archive": "copy",
@@ -32,6 +34,7 @@ _ACTIONS = {
     "restore create": "restore",
     "run create": "run",
     "stack releases": "stack deploy",
+    "stack run": "run",
     "user invitations": "user invite",
     "user tokens": "user token",
 }
@@ -53,8 +56,11 @@ class Call(NamedTuple):
         return _ACTIONS.get(words, words)
 
 
-def call_of(method: str, path: str, is_dry_run: bool = False) -> Call:
-    """Describe a request. `is_dry_run` is its parameter `dryRun`, which most routes ignore."""
+def call_of(method: str, path: str, is_dry_run: bool = False, intent: str = "") -> Call:
+    """Describe a request. `is_dry_run` and `intent` are its parameters, which most routes ignore.
+
+    The client chooses `intent`, so it only names a refused dry run. It cannot hide or rename a change.
+    """
     path = _PREFIX.sub("", path, count=1)
     line, (noun, _, rest) = f"{method} {path}", path.partition("/")
     if method in ("GET", "HEAD") and not _RECORDED_READS.fullmatch(line):
@@ -64,7 +70,8 @@ def call_of(method: str, path: str, is_dry_run: bool = False) -> Call:
         ref, verb = (rest.removesuffix("/tokens"), "revoke") if is_revocation else (rest, "remove")
         return Call(noun, ref, verb, is_recorded=True)
     if is_dry_run and _WITH_DRY_RUN.fullmatch(line):
-        return Call(noun, rest.partition("/")[0], "dry-run", is_recorded=False)
+        verb = intent if intent in _INTENTS else "dry-run"
+        return Call(noun, rest.partition("/")[0], verb, is_recorded=False)
     words = _LAST_WORD.fullmatch(rest)
     assert words is not None
     ends_with_ref = noun == "port-forward" or (method == "PUT" and noun != "containers")

@@ -66,7 +66,7 @@ class AuditedRequest:
 
     def __init__(self, node: NodeApi, view: View, request: web.Request, is_on: bool) -> None:
         self._node, self._view, self._request, self._is_on = node, view, request, is_on
-        self._call = call_of(request.method, request.path, flag(request, "dryRun"))
+        self._call = call_of(request.method, request.path, flag(request, "dryRun"), request.query.get("intent", ""))
         self._is_dry_run = False
         self._peer = self._local_user() if self._call.is_recorded else ""  # while the connection is open
 

@@ -107,6 +107,21 @@ async def test_refusals_are_recorded_also_of_reads_and_dry_runs(node, gateway) -
     ]
 
 
+async def test_refused_dry_run_is_recorded_as_the_change_that_it_prepares(node, gateway) -> None:
+    ana = await gateway.session(await gateway.add_user("ana", "deployer:shop"))
+    for intent in ("remove", "deploy", "rollback", "run", "unknown"):
+        assert await send(ana, f"POST /pyswarm/stacks/blog/releases?dryRun=1&intent={intent}", {}) == 403
+    actions = ("stack remove", "stack deploy", "stack rollback", "run", "stack dry-run")
+    assert lines(node) == [("ana", action, "blog", "refused") for action in actions]
+
+
+async def test_intent_neither_records_an_allowed_dry_run_nor_renames_a_change(node, gateway, session) -> None:
+    body = {"Services": [{"Spec": {**WEB, "Name": "blog_web", "Labels": {"com.docker.stack.namespace": "blog"}}}]}
+    assert await send(session, "POST /pyswarm/stacks/blog/releases?dryRun=1&intent=remove", body) == 200
+    assert await send(session, "POST /pyswarm/stacks/blog/releases?intent=remove", body) == 201
+    assert lines(node, "Action", "Result") == [("stack deploy", "ok")]
+
+
 async def test_of_successful_reads_only_keys_and_backups_are_recorded(node, gateway, session) -> None:
     spec, in_stack = (
         {**WEB, "Name": "web"},

@@ -1,0 +1,55 @@
+"""The streams of a team's user show only the team's own usage."""
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from core.errors import PermissionDenied, Unavailable
+from core.transport.streams import Stream
+from proto.streams_pb2 import StreamFrame, StreamRequest
+from pyswarm.daemon.access.team_streams import TeamStreams
+
+USAGE = StreamRequest(usage={})
+
+
+def streams_with(*frames: StreamFrame) -> TeamStreams:
+    """Return the streams of a user who sees the service `own`. The connection is lost after `frames`."""
+    remaining = iter(frames)
+
+    async def read() -> StreamFrame | None:
+        return next(remaining, None)
+
+    stream = Stream(SimpleNamespace(read=read))
+    streams = SimpleNamespace(open=lambda node_id, request: nullcontext(stream))
+    view = SimpleNamespace(service=lambda service_id: service_id == "own")
+    return TeamStreams(SimpleNamespace(streams=lambda: streams), SimpleNamespace(visible=SimpleNamespace(view=view)))
+
+
+def report(*service_ids: str) -> StreamFrame:
+    services = [{"id": service_id} for service_id in service_ids]
+    tasks = [{"service_id": service_id} for service_id in service_ids]
+    return StreamFrame(usage={"node": {}, "services": services, "tasks": tasks})
+
+
+async def test_usage_lacks_other_teams_and_ends_with_the_stream() -> None:
+    async with streams_with(report("own", "foreign"), StreamFrame(end={})).open("n1", USAGE) as stream:
+        assert [frame async for frame in stream] == [report("own")]
+
+
+async def test_filtered_stream_reports_a_lost_connection() -> None:
+    async with streams_with().open("n1", USAGE) as stream:
+        with pytest.raises(Unavailable):
+            await stream.receive()
+
+
+async def test_filtered_stream_is_read_only() -> None:
+    async with streams_with().open("n1", USAGE) as stream:
+        with pytest.raises(PermissionDenied):
+            await stream.send_data(b"input")
+
+
+async def test_other_kinds_of_streams_are_refused() -> None:
+    with pytest.raises(PermissionDenied):
+        async with streams_with().open("n1", StreamRequest(audit={})):
+            pass

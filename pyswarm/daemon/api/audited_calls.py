@@ -62,21 +62,26 @@ def call_of(method: str, path: str, is_dry_run: bool = False, intent: str = "") 
     The client chooses `intent`, so it only names a refused dry run. It cannot hide or rename a change.
     """
     path = _PREFIX.sub("", path, count=1)
-    line, (noun, _, rest) = f"{method} {path}", path.partition("/")
+    line = f"{method} {path}"
+    noun, _, rest = path.partition("/")
     if method in ("GET", "HEAD") and not _RECORDED_READS.fullmatch(line):
         return Call(noun, rest, "read", is_recorded=False)
     if method == "DELETE":
-        is_revocation = noun == "users" and rest.endswith("/tokens")
-        ref, verb = (rest.removesuffix("/tokens"), "revoke") if is_revocation else (rest, "remove")
-        return Call(noun, ref, verb, is_recorded=True)
+        if noun == "users" and rest.endswith("/tokens"):
+            return Call(noun, rest.removesuffix("/tokens"), "revoke", is_recorded=True)
+        return Call(noun, rest, "remove", is_recorded=True)
     if is_dry_run and _WITH_DRY_RUN.fullmatch(line):
         verb = intent if intent in _INTENTS else "dry-run"
         return Call(noun, rest.partition("/")[0], verb, is_recorded=False)
+    is_recorded = not _WITHOUT_CHANGE.fullmatch(line)
+    default_verb = "read" if method == "GET" else "create"
+    ends_with_ref = noun == "port-forward" or (method == "PUT" and noun != "containers")
+    if ends_with_ref:
+        return Call(noun, rest, default_verb, is_recorded)
     words = _LAST_WORD.fullmatch(rest)
     assert words is not None
-    ends_with_ref = noun == "port-forward" or (method == "PUT" and noun != "containers")
-    ref, verb = (rest, "") if ends_with_ref else (words[1] or "", words[2])
-    return Call(noun, ref, verb or ("read" if method == "GET" else "create"), not _WITHOUT_CHANGE.fullmatch(line))
+    ref, verb = words.groups(default="")
+    return Call(noun, ref, verb or default_verb, is_recorded)
 
 
 def changed_fields(old: object, new: object, name: str = "") -> Iterator[str]:

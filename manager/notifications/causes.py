@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from core.model import Availability, HostPath, Node, NodeState, Service, Volume
+from core.model import Availability, HostPath, Node, NodeState, Release, Service, Volume
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, State
 from core.settings.routes import ROUTER_NAME
@@ -15,8 +15,15 @@ from manager.queries.tasks import is_dead
 from manager.state.store import View
 
 _URGENT_WARNINGS = (
-    *(Code.BACKUP, Code.CERTIFICATE, Code.CRON, Code.DISK, Code.FAILING_REQUESTS, Code.FAILURES),
-    *(Code.RELEASE, Code.ROLLED_BACK, Code.VOLUME),
+    Code.BACKUP,
+    Code.CERTIFICATE,
+    Code.CRON,
+    Code.DISK,
+    Code.FAILING_REQUESTS,
+    Code.FAILURES,
+    Code.RELEASE,
+    Code.ROLLED_BACK,
+    Code.VOLUME,
 )
 _REPORTED_SEPARATELY = (Code.DISK, Code.CERTIFICATE, Code.BACKUP)
 """Other problems of the same subject must not hide these."""
@@ -41,30 +48,60 @@ class Problems(NamedTuple):
     """Further keys that get no all-clear yet, for example because the loss of a node hides their state."""
 
 
+class _Cause(NamedTuple):
+    """What one message is about."""
+
+    owner: Subject
+    topic: Code | None = None
+    """None for the owner's main problem, which collects its urgent findings."""
+
+    @property
+    def key(self) -> str:
+        """The value of `Alert.key`, which is stored."""
+        return f"{self.owner.kind}/{self.owner.id or self.owner.name}/{self.topic or ''}"
+
+    @property
+    def title(self) -> str:
+        owner = f"{self.owner.kind} {self.owner.name}".strip()
+        return f"{owner} ({self.topic})" if self.topic else owner
+
+
 def problems_in(view: View, findings: Iterable[Finding], now: int) -> Problems:
-    """`findings` are those of the whole cluster, in the order of their subjects."""
+    """Group the findings of the whole cluster, which are in the order of their subjects, into problems."""
     down = {node.id: node for node in view.nodes() if node.status.state is NodeState.DOWN}
     found: dict[str, Problem] = {}
-    unresolved, urgent_owners = set(), set()
-    for finding in sorted(findings, key=lambda finding: not _is_urgent(finding)):
-        if not (finding.is_problem or finding.code in _UNTIL_REPLACED):
+    unresolved: set[str] = set()
+    urgent_owners: set[Subject] = set()
+    urgent_first = sorted(findings, key=_is_urgent, reverse=True)
+    for finding in urgent_first:
+        if not finding.is_problem:
+            if finding.code in _UNTIL_REPLACED:
+                unresolved.add(_own_cause(finding, is_urgent=True).key)
             continue
-        owner = _owner(finding)
-        is_urgent = _is_urgent(finding) or not finding.is_problem
-        unresolved.add(key := _key(owner, finding.code, is_urgent))
-        if not finding.is_problem or (not is_urgent and owner in urgent_owners):
+        is_urgent = _is_urgent(finding)
+        own = _own_cause(finding, is_urgent)
+        unresolved.add(own.key)
+        if own.topic is None:
+            urgent_owners.add(own.owner)
+        elif not is_urgent and own.owner in urgent_owners:
             continue
-        urgent_owners |= {owner} if is_urgent and finding.code not in _REPORTED_SEPARATELY else set()
-        if (cause := _lost_node(view, down, owner, finding) or _failed_release(view, owner, finding, now)) is not None:
-            owner, key = cause, _key(cause, Code.NODE, True)
-        topic = "" if key.endswith("/") else f" ({finding.code})"
-        problem = found.setdefault(key, Problem(f"{owner.kind} {owner.name}".strip() + topic))
+        origin = _lost_node(view, down, own.owner, finding) or _failed_release(view, own.owner, finding, now)
+        cause = own if origin is None else _Cause(origin)
+        problem = found.setdefault(cause.key, Problem(cause.title))
         problem.findings.append(finding)
-        problem.is_urgent |= is_urgent and not _is_planned(view, owner)
-        problem.stage = max(problem.stage, _stage(view, owner, problem))
+        if is_urgent and not _is_planned(view, cause.owner):
+            problem.is_urgent = True
+        problem.stage = max(problem.stage, _stage(view, cause.owner, problem))
     for key, problem in found.items():
-        problem.findings.sort(key=lambda finding: _key(_owner(finding), finding.code, True) != key)
+        _put_effects_last(problem, key)
     return Problems(found, frozenset(unresolved))
+
+
+def _put_effects_last(problem: Problem, key: str) -> None:
+    def is_effect(finding: Finding) -> bool:
+        return _own_cause(finding, is_urgent=True).key != key
+
+    problem.findings.sort(key=is_effect)
 
 
 def _is_urgent(finding: Finding) -> bool:
@@ -72,17 +109,23 @@ def _is_urgent(finding: Finding) -> bool:
 
 
 def _owner(finding: Finding) -> Subject:
+    """Return the object that a message names. Except for certificates, a route's findings belong to a service."""
     subject = finding.subject or CLUSTER
-    if subject.kind is SubjectKind.SERVICE or (
-        subject.kind is SubjectKind.ROUTE and finding.code is not Code.CERTIFICATE
-    ):
-        is_shared = subject.kind is SubjectKind.ROUTE and finding.code in (Code.ROUTER, Code.PORT)
-        return Subject(SubjectKind.SERVICE, ROUTER_NAME if is_shared else finding.services[0])
-    return subject._replace(name=finding.route.host) if finding.route is not None else subject
+    is_route = subject.kind is SubjectKind.ROUTE
+    if is_route and finding.code in (Code.ROUTER, Code.PORT):
+        return Subject(SubjectKind.SERVICE, ROUTER_NAME)
+    if subject.kind is SubjectKind.SERVICE or (is_route and finding.code is not Code.CERTIFICATE):
+        return Subject(SubjectKind.SERVICE, finding.services[0])
+    if finding.route is not None:
+        return subject._replace(name=finding.route.host)
+    return subject
 
 
-def _key(owner: Subject, code: Code, is_urgent: bool) -> str:
-    return f"{owner.kind}/{owner.id or owner.name}/{'' if is_urgent and code not in _REPORTED_SEPARATELY else code}"
+def _own_cause(finding: Finding, is_urgent: bool) -> _Cause:
+    """Return the cause that the finding has unless a lost node or a failed release explains it."""
+    if is_urgent and finding.code not in _REPORTED_SEPARATELY:
+        return _Cause(_owner(finding))
+    return _Cause(_owner(finding), finding.code)
 
 
 def _lost_node(view: View, down: Mapping[str, Node], owner: Subject, finding: Finding) -> Subject | None:
@@ -96,26 +139,29 @@ def _lost_node(view: View, down: Mapping[str, Node], owner: Subject, finding: Fi
         places = down
     elif down and finding.code in _EFFECTS_OF_A_LOST_NODE and (service := _service(view, owner)):
         places = (task.node_id for task in view.tasks_of_service(service.id) if not is_dead(task))
-    node = next(filter(None, map(down.get, places)), None)
-    return None if node is None else Subject(SubjectKind.NODE, hostname_of(node), node.id)
+    for node_id in places:
+        if node_id in down:
+            return Subject(SubjectKind.NODE, hostname_of(down[node_id]), node_id)
+    return None
 
 
 def _failed_release(view: View, owner: Subject, finding: Finding, now: int) -> Subject | None:
     """Return the stack if its newest release has just failed because of this finding about one of its services."""
-    service = _service(view, owner)
-    release = newest_release(view, service.spec.labels.get(STACK, "")) if service else None
+    release = _release_of(view, owner)
     if release is None or release.cause is None or now >= release.meta.updated_at + ROLLBACK_WARNING:
         return None
-    is_cause = finding.code is Code.ROLLED_BACK or (release.state, release.cause.service) == (State.FAILED, owner.name)
-    return Subject(SubjectKind.STACK, release.stack) if is_cause else None
+    has_caused_failure = release.state == State.FAILED and release.cause.service == owner.name
+    if finding.code is Code.ROLLED_BACK or has_caused_failure:
+        return Subject(SubjectKind.STACK, release.stack)
+    return None
 
 
 def _is_planned(view: View, owner: Subject) -> bool:
     """Return whether the owner is a drained node, or a service of a running release. Their problems are often brief."""
-    if node := view.node(owner.id) if owner.kind is SubjectKind.NODE else None:
-        return node.spec.availability is Availability.DRAIN
-    service = _service(view, owner)
-    release = newest_release(view, service.spec.labels.get(STACK, "")) if service else None
+    if owner.kind is SubjectKind.NODE:
+        node = view.node(owner.id)
+        return node is not None and node.spec.availability is Availability.DRAIN
+    release = _release_of(view, owner)
     return release is not None and release.state in ACTIVE
 
 
@@ -125,7 +171,17 @@ def _stage(view: View, owner: Subject, problem: Problem) -> int:
         return release.number
     if owner.kind is SubjectKind.VOLUME:
         return len(problem.findings)
-    return owner.kind is SubjectKind.ROUTE and problem.findings[-1].severity is Severity.ERROR
+    if owner.kind is SubjectKind.ROUTE and problem.findings[-1].severity is Severity.ERROR:
+        return 1
+    return 0
+
+
+def _release_of(view: View, owner: Subject) -> Release | None:
+    """Return the newest release of the owner's stack, if the owner is a service."""
+    service = _service(view, owner)
+    if service is None:
+        return None
+    return newest_release(view, service.spec.labels.get(STACK, ""))
 
 
 def _service(view: View, owner: Subject) -> Service | None:

@@ -22,7 +22,16 @@ class _Seen:
 
     @property
     def end(self) -> int:
-        return self.last + min(QUIET << 2 * min(self.returns, 10), MEMORY)
+        """The time (ns) after which the problem has ended, unless it is seen again."""
+        factor: int = 4 ** min(self.returns, 10)
+        return self.last + min(QUIET * factor, MEMORY)
+
+    def begin_again(self, now: int) -> None:
+        """Record that the problem is back after its end. This counts as a return only if a message was due."""
+        if self.is_due:
+            self.returns += 1
+        self.first = now
+        self.is_due = False
 
 
 class Damping:
@@ -39,12 +48,16 @@ class Damping:
         for key in (*problems.by_key, *problems.unresolved):
             seen = self._seen.setdefault(key, _Seen(now, now))
             if now > seen.end:
-                seen.first, seen.returns, seen.is_due = now, seen.returns + seen.is_due, False
+                seen.begin_again(now)
             seen.last = now
-            if (problem := problems.by_key.get(key)) is None:
+            problem = problems.by_key.get(key)
+            if problem is None:
                 seen.first = now  # it gets its full delay when its own state shows again
-            elif now - seen.first >= (URGENT_DELAY if problem.is_urgent else OTHER_DELAY):
-                due[key], seen.is_due = problem, True
+                continue
+            delay = URGENT_DELAY if problem.is_urgent else OTHER_DELAY
+            if now - seen.first >= delay:
+                seen.is_due = True
+                due[key] = problem
         return due
 
     def has_ended(self, key: str, now: int) -> bool:

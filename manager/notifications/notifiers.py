@@ -15,8 +15,9 @@ from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKin
 from manager.state.store import Transaction, View
 
 MOST_NOTIFIERS = 20
-MOST_ALERTS, MOST_QUEUED = 500, 50
-"""With these limits, a notifier fits into an entry of the Raft log."""
+MOST_ALERTS = 500
+MOST_QUEUED = 50
+"""With this limit and MOST_ALERTS, a notifier fits into an entry of the Raft log."""
 MOST_AT_ONCE = 10
 """More messages of one check are sent as one summary."""
 _LONGEST_URL = 4096
@@ -43,38 +44,53 @@ def with_news(
     news = [texts.of_end(alert, now) for alert in notifier.alerts if alert.key not in alerts]
     for key, problem in due.items():
         known = alerts.get(key)
-        if problem.stage > known.stage if known else len(alerts) < MOST_ALERTS:
-            alerts[key] = Alert(key, problem.title, problem.stage, known.since if known else now)
+        is_new = known is None and len(alerts) < MOST_ALERTS
+        is_worse = known is not None and problem.stage > known.stage
+        if is_new or is_worse:
+            since = known.since if known else now
+            alerts[key] = Alert(key, problem.title, problem.stage, since)
             news.append(texts.of_problem(view, problem))
-    queue = (*notifier.queue, *(news if len(news) <= MOST_AT_ONCE else [texts.summary(news)]))
-    dropped = notifier.dropped + len(queue[:-MOST_QUEUED])
+    if len(news) > MOST_AT_ONCE:
+        news = [texts.summary(news)]
+    queue = (*notifier.queue, *news)
+    dropped = notifier.dropped + max(len(queue) - MOST_QUEUED, 0)
     return replace(notifier, alerts=tuple(alerts.values()), queue=queue[-MOST_QUEUED:], dropped=dropped)
 
 
 def next_message(notifier: Notifier) -> Notification:
     """Return the first message of the queue, which says how many were dropped before it."""
-    first, count = notifier.queue[0], notifier.dropped
+    first = notifier.queue[0]
+    count = notifier.dropped
+    if not count:
+        return first
     note = f"\n\nThe queue was full, so {count} earlier {pluralize(count, 'message')} had to be dropped."
-    return replace(first, body=first.body + note) if count else first
+    return replace(first, body=first.body + note)
 
 
 def record_attempt(tx: Transaction, sent: Notifier, error: str, now: int) -> None:
     """Store the result of an attempt to reach the receiver. `sent` is the notifier as it was before."""
     if (notifier := tx.get(Notifier, sent.id)) is None:
         return
-    changed = replace(notifier, error=error)
-    if not error and sent.queue and notifier.dropped == sent.dropped:
-        changed = replace(changed, queue=notifier.queue[1:], dropped=0, sent_at=now)
-    elif not error and (notifier.error or not notifier.sent_at):
-        changed = replace(changed, sent_at=now)
+    changed = replace(notifier, error=error) if error else _after_success(notifier, sent, now)
     if changed != notifier:
         tx.update(changed)
+
+
+def _after_success(notifier: Notifier, sent: Notifier, now: int) -> Notifier:
+    # If the queue has overflowed during the attempt, the message has already left it.
+    has_overflowed = notifier.dropped != sent.dropped
+    if sent.queue and not has_overflowed:
+        return replace(notifier, error="", queue=notifier.queue[1:], dropped=0, sent_at=now)
+    if notifier.error or not notifier.sent_at:
+        return replace(notifier, error="", sent_at=now)
+    return notifier  # a heartbeat that keeps succeeding causes no writes
 
 
 def of_notifiers(view: View) -> Iterator[Finding]:
     for notifier in view.all(Notifier):
         if notifier.error:
-            name, count = notifier.spec.name, len(notifier.queue)
+            name = notifier.spec.name
+            count = len(notifier.queue)
             what = "the heartbeat" if notifier.spec.is_heartbeat else f"{count} {pluralize(count, 'message')}"
             yield Finding(
                 Code.NOTIFIER,

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 
-from core.model import Alert, Notification
+from core.model import Alert, Notification, ServiceSpec
 from core.settings.labels import STACK
 from core.text import printable
 from core.words import shortened
@@ -22,54 +22,95 @@ _MENTION = re.compile(r"(?<=@)(?=everyone|here|channel|room|all\b)|(?<=<@)")
 
 
 def of_problem(view: View, problem: Problem) -> Notification:
-    first, paragraphs = problem.findings[0], list[str]()
+    paragraphs: list[str] = []
     for finding in problem.findings:
         # A service's finding about its volume quotes that of the volume.
         if not any(earlier in finding.message for earlier in paragraphs):
             paragraphs.append(_paragraph(view, finding))
-    broken = {name for item in problem.findings[1:] if item.severity is Severity.ERROR for name in item.services}
-    if affected := sorted(broken - set(first.services)):
+    if affected := _affected_services(problem):
         paragraphs.insert(0, f"Affected services: {', '.join(affected)}")
-    is_of_service = first.subject is not None and first.subject.kind is SubjectKind.SERVICE
-    more = f"pyswarm service explain {first.services[0]}" if is_of_service else "pyswarm status"
-    return _message(
-        f"Problem: {problem.title}", "\n\n".join((*dict.fromkeys(paragraphs), f"Details and remedies: {more}"))
-    )
+    paragraphs = list(dict.fromkeys(paragraphs))
+    paragraphs.append(f"Details and remedies: {_command_for_details(problem.findings[0])}")
+    return _message(f"Problem: {problem.title}", "\n\n".join(paragraphs))
 
 
 def of_end(alert: Alert, now: int) -> Notification:
-    return _message(f"Resolved: {alert.title}", f"The problem was reported {age_of(now - alert.since)} ago.", True)
+    body = f"The problem was reported {age_of(now - alert.since)} ago."
+    return _message(f"Resolved: {alert.title}", body, is_end=True)
 
 
 def summary(messages: Sequence[Notification]) -> Notification:
     """Return one message that names the subjects of many."""
     is_end = all(message.is_end for message in messages)
-    lines = ["`pyswarm status` shows what needs attention now.", *(message.title for message in messages)]
-    return _message(f"{len(messages)} {'problems are resolved' if is_end else 'changes'}", "\n".join(lines), is_end)
+    what = "problems are resolved" if is_end else "changes"
+    lines = ["`pyswarm status` shows what needs attention now."]
+    lines += [message.title for message in messages]
+    return _message(f"{len(messages)} {what}", "\n".join(lines), is_end)
+
+
+def _affected_services(problem: Problem) -> list[str]:
+    """Return the services with errors, except those of the finding about the cause."""
+    cause, *effects = problem.findings
+    broken: set[str] = set()
+    for finding in effects:
+        if finding.severity is Severity.ERROR:
+            broken.update(finding.services)
+    return sorted(broken - set(cause.services))
+
+
+def _command_for_details(finding: Finding) -> str:
+    if finding.subject is not None and finding.subject.kind is SubjectKind.SERVICE:
+        return f"pyswarm service explain {finding.services[0]}"
+    return "pyswarm status"
 
 
 def _message(title: str, body: str, is_end: bool = False) -> Notification:
-    """Escape control characters. A space without width keeps chat programs from acting on a mention."""
-    title, body = (_MENTION.sub("\u200b", printable(text)) for text in (title, body))
-    return Notification(shortened(title, _LONGEST_TITLE), shortened(body, _LONGEST_BODY), is_end)
+    title = shortened(_escaped(title), _LONGEST_TITLE)
+    body = shortened(_escaped(body), _LONGEST_BODY)
+    return Notification(title, body, is_end)
+
+
+def _escaped(text: str) -> str:
+    """Escape control characters, and put a zero-width space into mentions so that chat programs ignore them."""
+    return _MENTION.sub("\u200b", printable(text))
 
 
 def _paragraph(view: View, finding: Finding) -> str:
-    """Errors of engines, hooks and `backup-before` can quote a container's environment."""
-    text = "\n".join(filter(None, (finding.message, finding.advice.removesuffix(finding.command))))
-    for value in sorted(set(_confidential(view, finding)), key=len, reverse=True):
+    """Return the finding's text with confidential values masked.
+
+    Errors of engines, hooks and `backup-before` can quote a container's environment.
+    """
+    advice = finding.advice.removesuffix(finding.command)
+    text = "\n".join(filter(None, (finding.message, advice)))
+    longest_first = sorted(_confidential(view, finding), key=len, reverse=True)
+    for value in longest_first:
         if len(value) >= _SHORTEST_VALUE and value in text:
             text = re.sub(rf"(?<![\w-]){re.escape(value)}(?![\w-])", "***", text)
     return text + finding.command
 
 
-def _confidential(view: View, finding: Finding) -> Iterator[str]:
-    """Yield the variables' values and the secrets of the finding's services, unless they are names of objects."""
-    services = [service for name in finding.services if (service := view.service_by_name(name))]
-    names = {*map(hostname_of, view.nodes()), *finding.services, *(item.spec.labels.get(STACK) for item in services)}
-    for spec in (spec for service in services for spec in (service.spec, service.previous_spec) if spec):
-        container = spec.task.container
-        secrets = filter(None, (view.secret(reference.secret_id) for reference in container.secrets))
-        values = [variable.partition("=")[2] for variable in container.env]
-        values += (line for secret in secrets for line in secret.spec.data.decode(errors="replace").splitlines())
-        yield from (value.strip() for value in values if value not in names)
+def _confidential(view: View, finding: Finding) -> set[str]:
+    """Return the variables' values and the secrets of the finding's services, unless they are names of objects."""
+    names = {hostname_of(node) for node in view.nodes()}
+    names.update(finding.services)
+    values: list[str] = []
+    for name in finding.services:
+        service = view.service_by_name(name)
+        if service is None:
+            continue
+        if STACK in service.spec.labels:
+            names.add(service.spec.labels[STACK])
+        values += _values_in(view, service.spec)
+        if service.previous_spec is not None:
+            values += _values_in(view, service.previous_spec)
+    return {value.strip() for value in values if value not in names}
+
+
+def _values_in(view: View, spec: ServiceSpec) -> Iterator[str]:
+    """Yield the value of each environment variable, and each line of each secret."""
+    container = spec.task.container
+    for variable in container.env:
+        yield variable.partition("=")[2]
+    for reference in container.secrets:
+        if secret := view.secret(reference.secret_id):
+            yield from secret.spec.data.decode(errors="replace").splitlines()

@@ -8,7 +8,7 @@ from posixpath import normpath
 from typing import NamedTuple
 
 from core.errors import InvalidArgument
-from core.model import Resources, RunOptions, TaskSpec, TeamSpec
+from core.model import ResourceRequirements, Resources, RunOptions, TaskSpec, TeamSpec
 from core.settings.label_families import quoted
 from core.units import format_size
 
@@ -71,10 +71,19 @@ def stack_of(name: str) -> str:
     return found[0].lower()
 
 
+def matches_pattern(pattern: str, name: str) -> bool:
+    """Return whether the name equals the pattern, in which a final `*` stands for any text."""
+    if pattern.endswith("*"):
+        return name.startswith(pattern.removesuffix("*"))
+    return name == pattern
+
+
 def owns(team: TeamSpec, stack: str) -> bool:
     """Return whether the team owns this stack."""
-    matches = (stack.startswith(item[:-1]) if item.endswith("*") else stack == item for item in team.stacks)
-    return any(matches) and is_team_name(stack)
+    for pattern in team.stacks:
+        if matches_pattern(pattern, stack):
+            return is_team_name(stack)
+    return False
 
 
 def is_own(team: TeamSpec, name: str) -> bool:
@@ -90,21 +99,32 @@ def covers(domain: str, host: str) -> bool:
 def port_range(text: str) -> range:
     """Return the ports of `8000` or `8000-8099`; none if the text is invalid."""
     found = re.fullmatch(r"([1-9][0-9]{0,4})(?:-([0-9]{1,5}))?", text)
-    return range(int(found[1]), int(found[2] or found[1]) + 1) if found else range(0)
+    if found is None:
+        return range(0)
+    first = int(found[1])
+    last = int(found[2] or first)
+    return range(first, last + 1)
 
 
 def limits_of(team: TeamSpec, spec: TaskSpec) -> Resources:
     """Return a task's limits, with the team's defaults where it has none. A default grows to the task's reservation."""
-    own, default = (spec.resources and spec.resources.limits) or Resources(), team.limits
-    reserved = (spec.resources and spec.resources.reservations) or Resources()
+    resources = spec.resources or ResourceRequirements()
+    own = resources.limits or Resources()
+    reserved = resources.reservations or Resources()
     options = spec.container.run_options or RunOptions()
-    cpus = 0 if options.cpu_quota or options.cpu_period else default.nano_cpus  # the engine refuses both together
+    default_cpus = _default_limit(team.limits.nano_cpus, reserved.nano_cpus)
+    if options.cpu_quota or options.cpu_period:
+        default_cpus = 0  # the engine refuses these options together with a CPU limit
     return replace(
         own,
-        nano_cpus=own.nano_cpus or (cpus and max(cpus, reserved.nano_cpus)),
-        memory_bytes=own.memory_bytes or (default.memory_bytes and max(default.memory_bytes, reserved.memory_bytes)),
-        pids=own.pids or default.pids,
+        nano_cpus=own.nano_cpus or default_cpus,
+        memory_bytes=own.memory_bytes or _default_limit(team.limits.memory_bytes, reserved.memory_bytes),
+        pids=own.pids or team.limits.pids,
     )
+
+
+def _default_limit(of_team: int, reserved: int) -> int:
+    return max(of_team, reserved) if of_team else 0
 
 
 def is_system_path(target: str) -> bool:

@@ -82,18 +82,18 @@ FIELDS: dict[type, Fields] = {
 }
 
 
-def _of(*families: AnyFamily) -> str:
+def _labels_of(*families: AnyFamily) -> str:
     return " ".join(row.label for family in families for row in family.settings.values())
 
 
 RESERVED_LABELS = ("pyswarm.", "io.pyswarm.", "com.docker.swarm.", "traefik.")
 """A label that begins like this, in any case, must be in LABELS. Traefik's labels would bypass the team's domains."""
 LABELS = {
-    "service": _of(autoscale.FAMILY, canary.FAMILY, cron.FAMILY, ready.FAMILY, sidecars.FAMILY)
+    "service": _labels_of(autoscale.FAMILY, canary.FAMILY, cron.FAMILY, ready.FAMILY, sidecars.FAMILY)
     + " pyswarm.route.* pyswarm.ordered pyswarm.proxy-protocol pyswarm.shared-paths"
     + " pyswarm.one-off pyswarm.one-off-stack pyswarm.one-off-terminal",
     "container": "",
-    "volume": _of(volumes.FAMILY)
+    "volume": _labels_of(volumes.FAMILY)
     + " pyswarm.project-path pyswarm.single-file pyswarm.first-content pyswarm.first-files",
     "network": "",
     "secret": "pyswarm.copy-of",

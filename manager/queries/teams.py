@@ -38,7 +38,8 @@ def confined(view: View, task: Task) -> Task:
     """
     if (team := team_of(view, task.service_name)) is None:
         return task
-    spec, own = task.spec, task.spec.container
+    spec = task.spec
+    own = spec.container
     resources = replace(spec.resources or ResourceRequirements(), limits=limits_of(team.spec, spec))
     # A container inherits its image's labels, and these lists would let the node use or delete other volumes.
     labels = {**own.labels, UNNAMED_VOLUMES: "", SUBPATH_VOLUMES: "", TEAM: team.spec.name}
@@ -61,14 +62,15 @@ def keeps_credentials(view: View | None, spec: ServiceSpec, former: ServiceSpec)
 
     Another registry must not receive them. In a team, they may be an admin's, which also open other repositories.
     """
-    images = spec.task.container.image, former.task.container.image
-    is_teams = view is not None and team_of(view, spec.name) is not None
-    return (
-        len(
-            {re.sub(r"(:[^:/@]*)?(@.*)?\Z", "", image, count=1) if is_teams else registry_of(image) for image in images}
-        )
-        == 1
-    )
+    image = spec.task.container.image
+    former_image = former.task.container.image
+    if view is not None and team_of(view, spec.name) is not None:
+        return _without_tag_and_digest(image) == _without_tag_and_digest(former_image)
+    return registry_of(image) == registry_of(former_image)
+
+
+def _without_tag_and_digest(image: str) -> str:
+    return re.sub(r"(:[^:/@]*)?(@.*)?\Z", "", image, count=1)
 
 
 def shown_beside(view: View, owner: str, name: str) -> str:

@@ -17,12 +17,18 @@ def check_spec(view: View, spec: GatewaySpec) -> None:
     check_provider(spec)
     for service in view.find(Service, "host", spec.host):
         raise InvalidArgument(f"service {service.spec.name} has a route for {spec.host}: choose another host name")
-    published = [port for service in view.services() for port in (*ports_of(service.spec), *service.endpoint.ports)]
-    taken = {
-        port.published_port
-        for port in (*published, *router_ports(router_of(view).spec))
-        if port.protocol is Protocol.TCP
-    }
     former = gateway_of(view)
-    if spec.port in (0, *taken, *own_ports(view)) and (former is None or former.spec.port != spec.port):
+    keeps_port = former is not None and former.spec.port == spec.port
+    if not keeps_port and not _is_free(view, spec.port):
         raise InvalidArgument(f"port {spec.port} is in use in the cluster: choose another with --port")
+
+
+def _is_free(view: View, number: int) -> bool:
+    """Return whether this TCP port is unused by the services, the router and the cluster itself."""
+    if number == 0 or number in own_ports(view):
+        return False
+    ports = list(router_ports(router_of(view).spec))
+    for service in view.services():
+        ports += ports_of(service.spec)
+        ports += service.endpoint.ports
+    return not any(port.published_port == number and port.protocol is Protocol.TCP for port in ports)

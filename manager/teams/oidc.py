@@ -11,7 +11,8 @@ from manager.state.store import View
 
 Claims = Mapping[str, object]
 
-PROJECT_CLAIMS = ("repository_id", "project_id", "pipeline_id", "repositoryUuid", "oidc.circleci.com/project-id", "sub")
+_OTHER_PROJECT_CLAIMS = ("pipeline_id", "repositoryUuid", "oidc.circleci.com/project-id", "sub")
+PROJECT_CLAIMS = ("repository_id", "project_id", *_OTHER_PROJECT_CLAIMS)
 """Without one of them, a job of any customer of the CI system could match. Others can take over a project's name."""
 _URL = re.compile(
     r"(https://([a-z0-9.-]+|\[[0-9a-f:]+\])|http://(localhost|127\.0\.0\.1|\[::1\]))(:\d{1,5})?(/[!-~]{0,2000})?",
@@ -21,8 +22,13 @@ _EMAIL = re.compile(r"[!-?A-~]{1,64}@[\w.-]{1,253}", re.ASCII)
 
 
 def is_safe_url(url: object, issuer: str = "") -> bool:
-    """Return whether `url` has HTTPS. Plain HTTP is for loopback, and an issuer with HTTPS cannot refer to it."""
-    return isinstance(url, str) and bool(_URL.fullmatch(url)) and url.startswith(("https:", issuer[:5]))
+    """Return whether `url` has HTTPS, or plain HTTP on loopback. `issuer` is the issuer that refers to it, if any."""
+    if not isinstance(url, str) or not _URL.fullmatch(url):
+        return False
+    if url.startswith("https:"):
+        return True
+    # A remote issuer must not direct the manager to a plain HTTP server on the manager's own host.
+    return not issuer or issuer.startswith("http:")
 
 
 def check_provider(spec: GatewaySpec) -> None:
@@ -36,22 +42,85 @@ def check_provider(spec: GatewaySpec) -> None:
 def check_identity(view: View, spec: UserSpec) -> None:
     """Raise InvalidArgument unless the user's e-mail address, or issuer and claims, are valid and unique."""
     if spec.issuer or spec.claims:
-        if spec.email:
-            raise InvalidArgument("a user is a person with --email, or a CI system with --issuer and --claim, not both")
-        _check_issuer(spec.issuer)
-        if not all(key and value for key, value in spec.claims.items()):
-            raise InvalidArgument("each claim needs a name and a value, such as --claim ref=refs/heads/main")
-        if spec.claims.keys().isdisjoint(PROJECT_CLAIMS):
-            raise InvalidArgument(
-                "jobs of other projects could log in as this user: add --claim repository_id=NUMBER for GitHub, "
-                f"--claim project_id=NUMBER for GitLab, or one of the claims {', '.join(PROJECT_CLAIMS[2:])}"
-            )
-    elif not spec.email:
-        return
-    elif not _EMAIL.fullmatch(spec.email):
-        raise InvalidArgument(f"invalid e-mail address {quoted(spec.email)}: write it in ASCII, like ana@example.com")
+        _check_ci_system(spec)
+        _check_against_stored_users(view, spec)
+    elif spec.email:
+        _check_email(spec.email)
+        _check_against_stored_users(view, spec)
+
+
+def subject_of(claims: Claims) -> str:
+    """Return the value of `User.subject` for a person's claims."""
+    return f"{claims['iss']} {claims['sub']}"
+
+
+def find_person(view: View, claims: Claims) -> User:
+    """Return the user who has logged in with this account, or else the one with its verified e-mail address."""
+    people = [user for user in view.all(User) if user.spec.email]
+    for user in people:
+        if user.subject == subject_of(claims):
+            return user
+    if _text(claims.get("email_verified")) != "true":
+        raise Unauthenticated("the provider does not state that your e-mail address is verified: verify it there")
+    email = str(claims.get("email", ""))
+    if email.isascii():  # `lower` turns some other characters, such as the Kelvin sign, into ASCII letters
+        for user in people:
+            if user.spec.email.lower() == email.lower():
+                return user
+    raise Unauthenticated(f"no user has the address {quoted(email)}: ask an admin for `pyswarm user add --email`")
+
+
+def find_job(view: View, claims: Claims) -> User:
+    """Return the user whose issuer and claims all match. If several match, one must have all claims of the others."""
+    found = [user for user in view.all(User) if _matches_job(user.spec, claims)]
+    if not found:
+        shown = (f"{key}={quoted(_text(claims[key]))}" for key in (*PROJECT_CLAIMS, "ref") if key in claims)
+        raise Unauthenticated(f"no user has this job's claims ({', '.join(shown)}): ask an admin to compare them")
+    best = max(found, key=lambda user: len(user.spec.claims))
+    others = [user for user in found if user is not best]
+    if not all(user.spec.claims.keys() < best.spec.claims.keys() for user in others):
+        names = ", ".join(sorted(user.spec.name for user in found))
+        raise Unauthenticated(f"this job matches the users {names}: ask an admin for a user with all of their claims")
+    return best
+
+
+def _matches_job(spec: UserSpec, claims: Claims) -> bool:
+    if spec.issuer != claims["iss"]:
+        return False
+    return all(_text(claims.get(key)) == value for key, value in spec.claims.items())
+
+
+def _text(value: object) -> str:
+    """Return a claim as an admin writes it. It is empty for a list or an object, which no user's claim matches."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, bool | int):
+        return json.dumps(value)
+    return ""
+
+
+def _check_ci_system(spec: UserSpec) -> None:
+    if spec.email:
+        raise InvalidArgument("a user is a person with --email, or a CI system with --issuer and --claim, not both")
+    _check_issuer(spec.issuer)
+    if not all(key and value for key, value in spec.claims.items()):
+        raise InvalidArgument("each claim needs a name and a value, such as --claim ref=refs/heads/main")
+    if spec.claims.keys().isdisjoint(PROJECT_CLAIMS):
+        raise InvalidArgument(
+            "jobs of other projects could log in as this user: add --claim repository_id=NUMBER for GitHub, "
+            f"--claim project_id=NUMBER for GitLab, or one of the claims {', '.join(_OTHER_PROJECT_CLAIMS)}"
+        )
+
+
+def _check_email(email: str) -> None:
+    if not _EMAIL.fullmatch(email):
+        raise InvalidArgument(f"invalid e-mail address {quoted(email)}: write it in ASCII, like ana@example.com")
+
+
+def _check_against_stored_users(view: View, spec: UserSpec) -> None:
+    """Refuse the identity of another user, and a new identity for a person who has logged in."""
     for user in view.all(User):
-        is_same = _identity(user.spec) == _identity(spec)
+        is_same = _has_same_identity(user.spec, spec)
         if user.spec.name != spec.name and is_same:
             what = "e-mail address" if spec.email else "issuer and these claims"
             raise InvalidArgument(f"the user {user.spec.name} has this {what} already: add grants to that user")
@@ -62,49 +131,9 @@ def check_identity(view: View, spec: UserSpec) -> None:
             )
 
 
-def subject_of(claims: Claims) -> str:
-    """Return the value of `User.subject` for a person's claims."""
-    return f"{claims['iss']} {claims['sub']}"
-
-
-def find_person(view: View, claims: Claims) -> User:
-    """Return the user who has logged in with this account, or else the one with its verified e-mail address."""
-    people, email = [user for user in view.all(User) if user.spec.email], str(claims.get("email", ""))
-    if known := next((user for user in people if user.subject == subject_of(claims)), None):
-        return known
-    if _text(claims.get("email_verified")) != "true":
-        raise Unauthenticated("the provider does not state that your e-mail address is verified: verify it there")
-    # `lower` turns some other letters into those of ASCII.
-    if found := next((user for user in people if email.isascii() and user.spec.email.lower() == email.lower()), None):
-        return found
-    raise Unauthenticated(f"no user has the address {quoted(email)}: ask an admin for `pyswarm user add --email`")
-
-
-def find_job(view: View, claims: Claims) -> User:
-    """Return the user whose issuer and claims all match. Of several, it is the one that has all claims of the rest."""
-    found = [
-        user
-        for user in view.all(User)
-        if user.spec.issuer == claims["iss"]
-        and all(_text(claims.get(key)) == value for key, value in user.spec.claims.items())
-    ]
-    if not found:
-        shown = (f"{key}={quoted(_text(claims[key]))}" for key in (*PROJECT_CLAIMS, "ref") if key in claims)
-        raise Unauthenticated(f"no user has this job's claims ({', '.join(shown)}): ask an admin to compare them")
-    best = max(found, key=lambda user: len(user.spec.claims))
-    if not all(user is best or user.spec.claims.keys() < best.spec.claims.keys() for user in found):
-        names = ", ".join(sorted(user.spec.name for user in found))
-        raise Unauthenticated(f"this job matches the users {names}: ask an admin for a user with all of their claims")
-    return best
-
-
-def _text(value: object) -> str:
-    """Return a claim as an admin writes it. It is empty for a list or an object, which no user's claim matches."""
-    return value if isinstance(value, str) else json.dumps(value) if isinstance(value, int) else ""
-
-
-def _identity(spec: UserSpec) -> object:
-    return spec.email.lower(), spec.issuer, dict(spec.claims)
+def _has_same_identity(one: UserSpec, other: UserSpec) -> bool:
+    has_same_email = one.email.lower() == other.email.lower()
+    return has_same_email and one.issuer == other.issuer and dict(one.claims) == dict(other.claims)
 
 
 def _check_issuer(issuer: str) -> None:

@@ -32,6 +32,7 @@ from manager.queries.bindings import users_of
 from manager.queries.finding import Code, Finding, Severity
 from manager.queries.releases import count_of, has_same_settings
 from manager.queries.sidecars import main_of, members_of
+from manager.queries.team_references import NamedObject, stored_images
 from manager.queries.team_rules import Rules, broken_rules, why_no_registry_image
 from manager.queries.teams import team_of
 from manager.state.store import View
@@ -46,12 +47,21 @@ def violations(view: View, spec: ServiceSpec) -> list[str]:
 
 def violations_of_task(view: View, task: Task) -> list[str]:
     """Return the rules that a task, or a member of its group, breaks. It may run with an earlier spec."""
-    if (main := view.task(task.main.id) if task.main else task) is None:
-        return ["its main task is gone, so what they share is unknown"] if team_of(view, task.service_name) else []
-    specs = [_spec_of(view, item) for item in (main, *view.find(Task, "main", main.id))]
-    if (service := view.service(task.service_id)) is not None:
-        specs += [member.spec for member in members_of(view, main_of(view, service) or service)]
-    return list(dict.fromkeys(text for spec in specs for text in violations(view, spec)))
+    main = view.task(task.main.id) if task.main else task
+    if main is None:
+        if team_of(view, task.service_name) is None:
+            return []
+        return ["its main task is gone, so what they share is unknown"]
+    group = [main, *view.find(Task, "main", main.id)]
+    specs = [_spec_of(view, member) for member in group]
+    service = view.service(task.service_id)
+    if service is not None:
+        main_service = main_of(view, service) or service
+        specs += [member.spec for member in members_of(view, main_service)]
+    broken = []
+    for spec in specs:
+        broken += violations(view, spec)
+    return list(dict.fromkeys(broken))
 
 
 def _spec_of(view: View, task: Task) -> ServiceSpec:
@@ -68,20 +78,27 @@ def findings_of(view: View, service: Service) -> Iterator[Finding]:
 
 def check_service(view: View, spec: ServiceSpec) -> None:
     """Refuse a new or changed spec that breaks a rule, unless it only scales the stored service down."""
-    if not view.all(Team):
-        return
-    if (current := view.service_by_name(spec.name)) is not None and not spec.mode.is_job:
-        is_smaller = count_of(with_kept_replicas(spec, current.spec)) < count_of(current.spec)
-        is_forced = spec.task.force_update != current.spec.task.force_update
-        if is_smaller and not is_forced and has_same_settings(spec, current.spec):
-            return
-    _refuse(f"service {spec.name}", broken_rules(view, spec))
+    if view.all(Team) and not _only_scales_down(view, spec):
+        _refuse(f"service {spec.name}", broken_rules(view, spec))
+
+
+def _only_scales_down(view: View, spec: ServiceSpec) -> bool:
+    current = view.service_by_name(spec.name)
+    if current is None or spec.mode.is_job:
+        return False
+    is_smaller = count_of(with_kept_replicas(spec, current.spec)) < count_of(current.spec)
+    is_forced = spec.task.force_update != current.spec.task.force_update
+    return is_smaller and not is_forced and has_same_settings(spec, current.spec)
 
 
 def check_change(view: View, spec: ServiceSpec) -> None:
-    """Like `check_service`, just before a spec is stored. By then, a release has corrected the services before it."""
+    """Refuse a spec that breaks a rule, or that could control another service which breaks one.
+
+    Call it just before the spec is stored. By then, a release has corrected the services that come earlier in it.
+    """
     check_service(view, spec)
-    if (sidecar := settings_of(spec).sidecar) and (main := view.service_by_name(sidecar.main)):
+    sidecar = settings_of(spec).sidecar
+    if sidecar and (main := view.service_by_name(sidecar.main)):
         check_users(view, "service", spec.name, [main])
     for mount in spec.task.container.mounts:
         if mount.volume and volumes.BACKUP_BEFORE in mount.volume.labels and team_of(view, spec.name):
@@ -90,36 +107,50 @@ def check_change(view: View, spec: ServiceSpec) -> None:
 
 
 def check_users(view: View, noun: str, name: str, services: Iterable[Service]) -> None:
-    """Refuse the change of an object that would steer one of these services, if that breaks the policy."""
+    """Refuse the change of a team's object if one of `services`, which use it, breaks that team's policy."""
     for service in services:
-        if (team := team_of(view, service.spec.name)) and is_own(team.spec, name):
-            rules = violations(view, service.spec)
-            _refuse(
-                f"{noun} {name}", (f"first correct or remove {service.spec.name}, because {text}" for text in rules)
-            )
+        team = team_of(view, service.spec.name)
+        if team is None or not is_own(team.spec, name):
+            continue
+        broken = violations(view, service.spec)
+        reasons = [f"first correct or remove {service.spec.name}, because {text}" for text in broken]
+        _refuse(f"{noun} {name}", reasons)
 
 
 def check_stack(view: View, stack: str, specs: Sequence[ServiceSpec], others: Iterable[str]) -> None:
     """Refuse a deployment whose services, or whose objects with the names `others`, belong to another owner."""
-    team, subject = team_of(view, stack), f"stack {stack}"
-    if team is not None and stack != stack_of(stack):
-        _refuse(subject, [Rules(view, team.spec).no(f"this stack, whose objects would belong to {stack_of(stack)}")])
-    for name in (*(spec.name for spec in specs), *others):
-        if team is not None and stack_of(name) != stack:
-            _refuse(subject, [Rules(view, team.spec).no(f"the name {name}: begin it with {stack}_")])
-        if team is None and (owner := team_of(view, name)) is not None:
-            _refuse(subject, [f"the name {name} belongs to team {owner.spec.name}: choose another name"])
+    names = [spec.name for spec in specs]
+    names += others
+    _refuse(f"stack {stack}", _rules_of_names(view, stack, names))
     for spec in specs:
         check_service(view, spec)
+
+
+def _rules_of_names(view: View, stack: str, names: Iterable[str]) -> Iterator[str]:
+    """Yield why the stack cannot have objects with these names."""
+    team = team_of(view, stack)
+    if team is None:
+        for name in names:
+            if owner := team_of(view, name):
+                yield f"the name {name} belongs to team {owner.spec.name}: choose another name"
+        return
+    rules = Rules(view, team.spec)
+    if stack != stack_of(stack):
+        yield rules.refusal(f"this stack, whose objects would belong to {stack_of(stack)}")
+    for name in names:
+        if stack_of(name) != stack:
+            yield rules.refusal(f"the name {name}: begin it with {stack}_")
 
 
 def check_object(view: View, spec: Named) -> None:
     """Refuse a network, secret, config or image that breaks a rule, or has the label of a team's stack by mistake."""
     subject = f"{_noun(spec)} {spec.name}"
-    if (team := team_of(view, spec.name)) is not None:
+    stack = spec.labels.get(STACK, "")
+    if team := team_of(view, spec.name):
         _refuse(subject, rules_of_object(Rules(view, team.spec), spec))
-    elif (team := team_of(view, stack := spec.labels.get(STACK, ""))) is not None:
-        _refuse(subject, [Rules(view, team.spec).no(f"this name in the stack {stack}: begin it with {stack}_")])
+    elif team := team_of(view, stack):
+        reason = Rules(view, team.spec).refusal(f"this name in the stack {stack}: begin it with {stack}_")
+        _refuse(subject, [reason])
 
 
 def rules_of_object(rules: Rules, spec: Named) -> Iterator[str]:
@@ -128,7 +159,7 @@ def rules_of_object(rules: Rules, spec: Named) -> Iterator[str]:
     if isinstance(spec, NetworkSpec):
         yield from rules.of_values("network option", spec.options)
     if isinstance(spec, ImageSpec) and not spec.name.startswith(f"{stack_of(spec.name)}/"):
-        yield rules.no(f"this name for an image: begin it with {stack_of(spec.name)}/")
+        yield rules.refusal(f"this name for an image: begin it with {stack_of(spec.name)}/")
 
 
 def check_image(view: View, name: str) -> None:
@@ -140,30 +171,48 @@ def check_image(view: View, name: str) -> None:
 
 
 def check_volume_command(view: View, command: VolumeCommand) -> None:
-    """Refuse a command that crosses the border of a team, or breaks a rule. Its names may be ids."""
-    refs = (command.name, command.new_name or command.name)
-    name, new_name = (volume.spec.name if (volume := view.get(Volume, ref)) else ref for ref in refs)
-    owners = team_of(view, name), team_of(view, new_name)
-    if (team := owners[0] or owners[1]) is None:
+    """Refuse a command whose two volumes have different owners, or that breaks a rule. Its names may be ids."""
+    subject = f"volume {command.name}"
+    name = _volume_name(view, command.name)
+    new_name = _volume_name(view, command.new_name or command.name)
+    team = team_of(view, name)
+    if team != team_of(view, new_name):
+        reason = f"{command.name} and {command.new_name} do not belong to the same team: a restore stays within a team"
+        _refuse(subject, [reason])
+    if team is None:
         return
-    rules, subject, volume = Rules(view, team.spec), f"volume {command.name}", view.named(Volume, name)
-    if owners[0] != owners[1]:
-        _refuse(subject, [f"{refs[0]} and {refs[1]} do not belong to the same team: a restore stays within a team"])
-    _refuse(subject, (*rules.of_fields(command), *rules.of_object("volume", name, command.labels)))
-    _refuse(subject, (*rules.of_volume(command.labels), *rules.of_target(command.target)))
-    if command.action is not VolumeAction.REMOVE:
-        _refuse(subject, rules.of_node(command.node))
-    if volume is not None and command.action is VolumeAction.BACKUP:
-        _refuse(subject, rules.of_volume(volume.labels))
-    is_restore = command.action is VolumeAction.RESTORE
-    if volume is not None and is_restore and not command.target and command.snapshot.lower() != STANDBY:
-        _refuse(subject, rules.of_target(volume.backup.place))
-    if is_restore or volumes.BACKUP_BEFORE in command.labels:
+    rules = Rules(view, team.spec)
+    _refuse(subject, _rules_of_command(rules, command, name))
+    if volume := view.named(Volume, name):
+        _refuse(subject, _rules_of_stored_volume(rules, command, volume))
+    if command.action is VolumeAction.RESTORE or volumes.BACKUP_BEFORE in command.labels:
         check_users(view, "volume", new_name, users_of(view, new_name))
 
 
+def _volume_name(view: View, name_or_id: str) -> str:
+    volume = view.get(Volume, name_or_id)
+    return volume.spec.name if volume else name_or_id
+
+
+def _rules_of_command(rules: Rules, command: VolumeCommand, volume_name: str) -> Iterator[str]:
+    yield from rules.of_fields(command)
+    yield from rules.of_object("volume", volume_name, command.labels)
+    yield from rules.of_volume(command.labels)
+    yield from rules.of_target(command.target)
+    if command.action is not VolumeAction.REMOVE:
+        yield from rules.of_node(command.node)
+
+
+def _rules_of_stored_volume(rules: Rules, command: VolumeCommand, volume: Volume) -> Iterator[str]:
+    """Yield the broken rules of the settings that the command takes from the volume."""
+    if command.action is VolumeAction.BACKUP:
+        yield from rules.of_volume(volume.labels)
+    elif command.action is VolumeAction.RESTORE and not command.target and command.snapshot.lower() != STANDBY:
+        yield from rules.of_target(volume.backup.place)
+
+
 def check_settings(view: View, spec: BackupTargetSpec | RouterSpec) -> None:
-    """Refuse settings that name a team's secret or image. Through it, a deployer would steer a process of root."""
+    """Refuse settings that name a team's secret or image. Through it, a deployer could control a root process."""
     for noun, name in named_by(spec):
         if (team := team_of(view, name)) is not None:
             raise PermissionDenied(
@@ -171,13 +220,14 @@ def check_settings(view: View, spec: BackupTargetSpec | RouterSpec) -> None:
             )
 
 
-def named_by(spec: BackupTargetSpec | RouterSpec) -> list[tuple[str, str]]:
-    """Return the kinds and names of the secrets and stored images in the settings."""
+def named_by(spec: BackupTargetSpec | RouterSpec) -> Iterator[NamedObject]:
+    """Yield the secrets and stored images in the settings."""
     if isinstance(spec, BackupTargetSpec):
-        return [("secret", spec.secret)]
-    images = filter(is_cluster_image, (spec.image, spec.acme.dns_image))
-    secrets = [("secret", name) for name in (spec.acme.eab_secret, *spec.acme.dns_secrets)]
-    return secrets + [("image", split_reference(image)[0]) for image in images]
+        yield NamedObject("secret", spec.secret)
+        return
+    for name in (spec.acme.eab_secret, *spec.acme.dns_secrets):
+        yield NamedObject("secret", name)
+    yield from stored_images([spec.image, spec.acme.dns_image])
 
 
 def _noun(spec: Named) -> str:
@@ -185,5 +235,6 @@ def _noun(spec: Named) -> str:
 
 
 def _refuse(subject: str, reasons: Iterable[str]) -> None:
+    """Raise PermissionDenied with the first reason, if there is one."""
     for reason in reasons:
         raise PermissionDenied(f"{subject}: {reason}")

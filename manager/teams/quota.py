@@ -1,9 +1,9 @@
 """Counts what a team's specs ask for, and refuses a change that raises it above the quota."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import astuple, replace
+from dataclasses import astuple, dataclass, replace
 
 from core.errors import PermissionDenied
 from core.model import (
@@ -12,7 +12,9 @@ from core.model import (
     Network,
     Quota,
     Release,
+    ResourceRequirements,
     Secret,
+    Service,
     ServiceMode,
     ServiceSpec,
     TaskSpec,
@@ -21,7 +23,7 @@ from core.model import (
 )
 from core.settings.releases import ACTIVE, State
 from core.settings.service import settings_of
-from core.settings.teams import RESOURCES, is_own, limits_of
+from core.settings.teams import RESOURCES, Resource, is_own, limits_of
 from manager.images.catalog import stored_size
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.queries.releases import changed_services, count_of, target_of
@@ -30,6 +32,35 @@ from manager.queries.teams import suits_team, team_of
 from manager.state.store import View
 
 _NEAR = 0.9
+"""A team that has used this share of a quota gets a warning."""
+
+_SpecsByService = Mapping[str, Sequence[ServiceSpec]]
+"""The specs that each service has or may get, by its name in lower case."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Usage:
+    """What the tasks of one or more services count against a quota."""
+
+    tasks: int = 0
+    nano_cpus: int = 0
+    memory_bytes: int = 0
+
+    def __add__(self, other: "_Usage") -> "_Usage":
+        return _Usage(
+            tasks=self.tasks + other.tasks,
+            nano_cpus=self.nano_cpus + other.nano_cpus,
+            memory_bytes=self.memory_bytes + other.memory_bytes,
+        )
+
+    @staticmethod
+    def largest(usages: Sequence["_Usage"]) -> "_Usage":
+        """Return the maximum of each resource."""
+        return _Usage(
+            tasks=max(usage.tasks for usage in usages),
+            nano_cpus=max(usage.nano_cpus for usage in usages),
+            memory_bytes=max(usage.memory_bytes for usage in usages),
+        )
 
 
 def usage_of(view: View, team: Team) -> Quota:
@@ -37,32 +68,37 @@ def usage_of(view: View, team: Team) -> Quota:
 
     A release can stop at any step. So while it is active, each service counts with the largest of its specs.
     """
-    own, specs = team.spec, defaultdict[str, list[ServiceSpec]](list)
-    for spec in _possible_specs(view, own):
-        specs[spec.name.lower()].append(spec)
-    largest = [
-        tuple(map(max, zip(*(_count(view, own, spec, specs) for spec in each), strict=True))) for each in specs.values()
-    ]
-    tasks, cpus, memory = map(sum, zip((0, 0, 0), *largest, strict=True))
-    named = [item for item in view.all(Network) if not item.removed]
-    names = [item.spec.name for item in named] + [*{item.spec.name for item in view.all(Secret)}]
-    names += {item.spec.name for item in view.all(Config)}
-    images = stored_size(image for image in view.all(Image) if is_own(own, image.spec.name))
-    return Quota(tasks, cpus, memory, images, len(specs) + sum(is_own(own, name) for name in names))
+    specs_by_service: dict[str, list[ServiceSpec]] = defaultdict(list)
+    for spec in _possible_specs(view, team.spec):
+        specs_by_service[spec.name.lower()].append(spec)
+    total = _Usage()
+    for versions in specs_by_service.values():
+        usages = [_usage_of_spec(view, team.spec, spec, specs_by_service) for spec in versions]
+        total += _Usage.largest(usages)
+    images = [image for image in view.all(Image) if is_own(team.spec, image.spec.name)]
+    return Quota(
+        tasks=total.tasks,
+        nano_cpus=total.nano_cpus,
+        memory_bytes=total.memory_bytes,
+        image_bytes=stored_size(images),
+        objects=len(specs_by_service) + _count_other_objects(view, team.spec),
+    )
 
 
 @contextmanager
 def within_quota(view: View, name: str) -> Iterator[None]:
     """Raise PermissionDenied if the block's writes to `view` raise the usage of the name's team above its quota."""
     team = team_of(view, name)
-    before = usage_of(view, team) if team is not None and team.spec.quota != Quota() else None
-    yield
-    if team is None or before is None:
+    if team is None or not _has_quota(team):
+        yield
         return
-    for resource, old, new, most in zip(
-        RESOURCES, *map(astuple, (before, usage_of(view, team), team.spec.quota)), strict=True
-    ):
-        if new > max(old, most) and most:
+    before = _by_resource(usage_of(view, team))
+    yield
+    after = _by_resource(usage_of(view, team))
+    for resource, most in _by_resource(team.spec.quota).items():
+        old = before[resource]
+        new = after[resource]
+        if most and new > most and new > old:
             raise PermissionDenied(
                 f"{name} exceeds the quota of team {team.spec.name} for {resource.noun}: the team has "
                 f"{resource.show(old)} of {resource.show(most)}, and would have {resource.show(new)}. Use less, or ask "
@@ -72,11 +108,11 @@ def within_quota(view: View, name: str) -> Iterator[None]:
 
 def of_teams(view: View) -> Iterator[Finding]:
     """Yield a finding for each quota that is nearly used up."""
-    for team in (team for team in view.all(Team) if team.spec.quota != Quota()):
+    for team in filter(_has_quota, view.all(Team)):
         subject = Subject(SubjectKind.TEAM, team.spec.name, team.id)
-        for resource, used, most in zip(
-            RESOURCES, astuple(usage_of(view, team)), astuple(team.spec.quota), strict=True
-        ):
+        usage = _by_resource(usage_of(view, team))
+        for resource, most in _by_resource(team.spec.quota).items():
+            used = usage[resource]
             if most and used >= most * _NEAR:
                 message = (
                     f"the team has {resource.show(used)} of its quota of {resource.show(most)} for {resource.noun}"
@@ -85,34 +121,70 @@ def of_teams(view: View) -> Iterator[Finding]:
                 yield Finding(Code.QUOTA, Severity.WARNING, message, "to raise it", command=command, subject=subject)
 
 
+def _has_quota(team: Team) -> bool:
+    return team.spec.quota != Quota()
+
+
+def _by_resource(quota: Quota) -> dict[Resource, int]:
+    return dict(zip(RESOURCES, astuple(quota), strict=True))
+
+
+def _count_other_objects(view: View, team: TeamSpec) -> int:
+    """Count the team's networks, secrets and configs. All versions of a secret or config count as one."""
+    networks = [network.spec.name for network in view.all(Network) if not network.removed]
+    secrets = {secret.spec.name for secret in view.all(Secret)}
+    configs = {config.spec.name for config in view.all(Config)}
+    return sum(is_own(team, name) for name in (*networks, *secrets, *configs))
+
+
 def _possible_specs(view: View, team: TeamSpec) -> Iterator[ServiceSpec]:
     """Yield the team's present specs, those of tasks that still run, and those that releases or reverts would set."""
-    for service in (service for service in view.services() if is_own(team, service.spec.name)):
-        running = defaultdict[int, list[TaskSpec]](list)
-        for task in filter(is_live, view.tasks_of_service(service.id)):
-            running[task.spec_version].append(task.spec)
-        yield service.spec
-        yield from (replace(service.spec, task=same[0], replicas=len(same)) for same in running.values())
-    for release in (item for item in view.all(Release) if item.state in ACTIVE and is_own(team, item.stack)):
-        for way in (release, replace(release, state=State.REVERTING)):  # a cancellation reverts any release
-            yield from filter(
-                None, (target_of(way, item, view.service_by_name(item.name)) for item in changed_services(way))
-            )
+    for service in view.services():
+        if is_own(team, service.spec.name):
+            yield service.spec
+            yield from _running_specs(view, service)
+    for release in view.all(Release):
+        if release.state in ACTIVE and is_own(team, release.stack):
+            yield from _target_specs(view, release)
+            # A cancellation reverts any release.
+            yield from _target_specs(view, replace(release, state=State.REVERTING))
 
 
-def _count(view: View, team: TeamSpec, spec: ServiceSpec, specs: Mapping[str, list[ServiceSpec]]) -> tuple[int, ...]:
-    """Return the tasks, nano-CPUs and bytes of memory of one service."""
-    sidecar, limits = settings_of(spec).sidecar, limits_of(team, spec.task)
-    reserved = (spec.task.resources and spec.task.resources.reservations) or limits
-    number = max(_tasks(view, team, main) for main in (sidecar and specs.get(sidecar.main.lower())) or [spec])
-    return (
-        number,
-        number * max(limits.nano_cpus, reserved.nano_cpus),
-        number * max(limits.memory_bytes, reserved.memory_bytes),
+def _running_specs(view: View, service: Service) -> Iterator[ServiceSpec]:
+    """Yield a spec for each version that has live tasks, with the number of these tasks as its replicas."""
+    by_version: dict[int, list[TaskSpec]] = defaultdict(list)
+    for task in filter(is_live, view.tasks_of_service(service.id)):
+        by_version[task.spec_version].append(task.spec)
+    for task_specs in by_version.values():
+        yield replace(service.spec, task=task_specs[0], replicas=len(task_specs))
+
+
+def _target_specs(view: View, release: Release) -> Iterator[ServiceSpec]:
+    for item in changed_services(release):
+        target = target_of(release, item, view.service_by_name(item.name))
+        if target is not None:
+            yield target
+
+
+def _usage_of_spec(view: View, team: TeamSpec, spec: ServiceSpec, specs: _SpecsByService) -> _Usage:
+    """Return the usage of one service. A task counts with its limit or its reservation, whichever is larger."""
+    sidecar = settings_of(spec).sidecar
+    if sidecar and (main_specs := specs.get(sidecar.main.lower())):
+        tasks = max(_most_tasks(view, team, main) for main in main_specs)
+    else:
+        tasks = _most_tasks(view, team, spec)
+    limits = limits_of(team, spec.task)
+    resources = spec.task.resources or ResourceRequirements()
+    reserved = resources.reservations or limits
+    return _Usage(
+        tasks=tasks,
+        nano_cpus=tasks * max(limits.nano_cpus, reserved.nano_cpus),
+        memory_bytes=tasks * max(limits.memory_bytes, reserved.memory_bytes),
     )
 
 
-def _tasks(view: View, team: TeamSpec, spec: ServiceSpec) -> int:
+def _most_tasks(view: View, team: TeamSpec, spec: ServiceSpec) -> int:
+    """Return how many tasks the spec can ask for at one time."""
     if spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
         return sum(satisfies(node, spec.task) and suits_team(team, node) for node in view.nodes())
     if spec.mode.is_job:

@@ -15,7 +15,9 @@ class Rights:
     @property
     def highest(self) -> Access:
         """The user's highest role in any team."""
-        return Access.ADMIN if self.is_admin else max((role for _, role in self.teams), default=Access.NONE)
+        if self.is_admin:
+            return Access.ADMIN
+        return max((role for _, role in self.teams), default=Access.NONE)
 
     def role_for(self, name: str) -> Access:
         """Return the user's role for the stack, or the object of a stack, with this name."""
@@ -26,10 +28,17 @@ class Rights:
 
     def at_least(self, least: Access) -> "Rights":
         """Return the rights without the teams in which the user has a lower role."""
-        return Rights(self.is_admin, tuple(item for item in self.teams if item[1] >= least))
+        teams = tuple((team, role) for team, role in self.teams if role >= least)
+        return Rights(self.is_admin, teams)
 
 
 def rights_of(view: View, user: User) -> Rights:
-    grants = [parse_grant(grant) for grant in user.spec.grants]
-    teams = tuple((team.spec, role) for role, name in grants if name and (team := view.named(Team, name)))
-    return Rights(any(role is Access.ADMIN for role, _ in grants), teams)
+    is_admin = False
+    teams = []
+    for grant in user.spec.grants:
+        role, team_name = parse_grant(grant)
+        if role is Access.ADMIN:
+            is_admin = True
+        elif team := view.named(Team, team_name):
+            teams.append((team.spec, role))
+    return Rights(is_admin, tuple(teams))

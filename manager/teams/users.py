@@ -8,7 +8,7 @@ from core.clock import SECOND
 from core.errors import InvalidArgument, ResourceExhausted, Unauthenticated
 from core.model import Team, Token, TokenChange, User, UserSpec
 from core.settings.label_families import quoted
-from core.settings.teams import parse_grant
+from core.settings.teams import Access, parse_grant
 from manager.state.store import Transaction, View
 from manager.teams.oidc import check_identity
 
@@ -38,8 +38,11 @@ def check_spec(view: View, spec: UserSpec) -> None:
             f"invalid user name {quoted(spec.name)}: use up to 64 letters, digits and `_.@+-`, beginning with a letter "
             "or digit"
         )
-    for _, name in map(parse_grant, spec.grants):
-        if name and ((team := view.named(Team, name)) is None or team.spec.name != name):
+    for role, name in map(parse_grant, spec.grants):
+        if role is Access.ADMIN:
+            continue
+        team = view.named(Team, name)
+        if team is None or team.spec.name != name:
             raise InvalidArgument(f"there is no team {quoted(name)}: see `pyswarm team ls`, or create it first")
     check_identity(view, spec)
     if view.named(User, spec.name) is None and len(view.all(User)) >= MOST_USERS:
@@ -55,13 +58,13 @@ def find_token(view: View, digest: str, now: int, is_invitation: bool = False) -
     """Return a valid token with its user. Raises InvalidToken."""
     for user in view.find(User, "token", digest):
         for token in valid_tokens(user.tokens, now):
-            if (token.digest, token.is_invitation) == (digest, is_invitation):
+            if token.digest == digest and token.is_invitation == is_invitation:
                 return user, token
     raise InvalidToken
 
 
 def valid_tokens(tokens: Iterable[Token], now: int) -> tuple[Token, ...]:
-    """Return the tokens that have not expired, nor have their parents. A parent comes before its children."""
+    """Return the unexpired tokens whose parents, if any, are valid too. A parent must come before its children."""
     found: dict[str, Token] = {}
     for token in tokens:
         if now < token.expires_at and (not token.parent or token.parent in found):
@@ -72,7 +75,10 @@ def valid_tokens(tokens: Iterable[Token], now: int) -> tuple[Token, ...]:
 def change_tokens(tx: Transaction, change: TokenChange, now: int) -> None:
     """Apply the change, and forget the user's expired tokens. Raises Unauthenticated and ResourceExhausted."""
     user = tx.get(User, change.user_id)
-    if user is None or not {token.digest for token in user.tokens}.issuperset(change.removed):
+    if user is None:
+        raise InvalidToken
+    digests = {token.digest for token in user.tokens}
+    if not digests.issuperset(change.removed):
         raise InvalidToken
     if change.subject and user.subject not in ("", change.subject):
         raise Unauthenticated(f"the user {user.spec.name} belongs to another account of the provider")
@@ -82,7 +88,9 @@ def change_tokens(tx: Transaction, change: TokenChange, now: int) -> None:
             raise Unauthenticated("this ID token was used before: get a new one for each login")
         used += (change.id_token,)
     kept = [token for token in user.tokens if token.digest not in change.removed]
-    tokens = valid_tokens([*kept, change.added] if change.added else kept, now)
+    if change.added:
+        kept.append(change.added)
+    tokens = valid_tokens(kept, now)
     if change.added and max(len(tokens), len(used)) > MOST_TOKENS:
         raise ResourceExhausted(
             f"{user.spec.name} has {MOST_TOKENS} tokens already: wait until some expire, or use `pyswarm user revoke`"

@@ -1,9 +1,9 @@
 """The part of the store that a user who is no admin may see. A kind or a field that is not named here is hidden."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache, cached_property, lru_cache
-from typing import Any, TypeVar, cast
+from typing import TypeVar, cast
 
 from core.model import (
     BackupTarget,
@@ -13,6 +13,7 @@ from core.model import (
     ClusterSpec,
     Config,
     Gateway,
+    HealthCheck,
     Hook,
     Image,
     LogDriver,
@@ -23,6 +24,7 @@ from core.model import (
     Release,
     RootCA,
     Router,
+    RunOptions,
     Secret,
     Service,
     ServiceSpec,
@@ -61,13 +63,23 @@ class Visible:
     @cached_property
     def view(self) -> View:
         """A copy, which does not change."""
-        store, tables = self._store, Tables()
-        items: list[Any] = [item for kind in STORED if kind not in (Service, Task) for item in store.all(kind)]
-        role_for = cache(self._rights.role_for)  # by name, because a task outlives its service while it stops
-        items += (*self._services, *(task for task in store.all(Task) if role_for(task.service_name)))
-        for item in filter(None, map(self.shown, items)):
-            tables.put(item)
+        tables = Tables()
+        for item in self._candidates():
+            shown = self.shown(item)
+            if shown is not None:
+                tables.put(shown)
         return View(tables)
+
+    def _candidates(self) -> Iterator[StoreObject]:
+        """Yield all objects, except the services and tasks of others, which can be many."""
+        for kind in STORED:
+            if kind not in (Service, Task):
+                yield from self._store.all(kind)
+        yield from self._services
+        role_for = cache(self._rights.role_for)
+        for task in self._store.all(Task):
+            if role_for(task.service_name):  # by name, because a task outlives its service while it stops
+                yield task
 
     @cached_property
     def _services(self) -> list[Service]:
@@ -75,7 +87,10 @@ class Visible:
 
     @cached_property
     def _certificates(self) -> set[str]:
-        return {ROOT}.union(*map(names_needed_by, self._services))
+        names = {ROOT}
+        for service in self._services:
+            names |= names_needed_by(service)
+        return names
 
     def role_for(self, item: StoreObject) -> Access:
         """Return the user's role in the team that owns the object."""
@@ -91,18 +106,22 @@ class Visible:
     def shown(self, item: T) -> T | None:
         """Return the object as the user may see it, or None."""
         role = self.role_for(item)
-        if isinstance(item, Task) and role:
+        if role is Access.NONE:
+            return cast("T | None", self._of_no_team(item))
+        if isinstance(item, Task):
             return cast(T, self._task(item, role))
         if role >= Access.DEPLOYER:
             return item
-        return cast("T | None", _for_viewers(item) if role else self._of_no_team(item))
+        return cast(T, _for_viewers(item))
 
     def _task(self, task: Task, role: Access) -> Task:
         """Hide the options of the cluster's log driver. Many tasks share a spec, so hide its values only once."""
-        task = changed(task, log_driver=_log_driver(task.log_driver)) if task.log_driver else task
+        if task.log_driver:
+            task = changed(task, log_driver=_log_driver(task.log_driver))
         if role >= Access.DEPLOYER:
             return task
-        if (key := (task.service_id, task.spec_version)) not in self._task_specs:
+        key = (task.service_id, task.spec_version)
+        if key not in self._task_specs:
             self._task_specs[key] = _task_spec(task.spec)
         return changed(task, spec=self._task_specs[key])
 
@@ -131,14 +150,14 @@ class Visible:
 
     def _node(self, node: Node) -> Node:
         """Return the node without its reports, which name the services and volumes of all teams."""
-        description = node.description and replace(
-            node.description, engine_error="", network_problems=(), daemon_errors=(), reports=()
-        )
-        volumes = node.volumes and NodeVolumes(
-            tuple(item for item in node.volumes.volumes if self._rights.role_for(item.name)),
-            tuple(item for item in node.volumes.copies if self._rights.role_for(item.name)),
-            node.volumes.jobs,
-        )
+        description = node.description
+        if description is not None:
+            description = replace(description, engine_error="", network_problems=(), daemon_errors=(), reports=())
+        volumes = node.volumes
+        if volumes is not None:
+            own_volumes = tuple(item for item in volumes.volumes if self._rights.role_for(item.name))
+            own_copies = tuple(item for item in volumes.copies if self._rights.role_for(item.name))
+            volumes = NodeVolumes(own_volumes, own_copies, volumes.jobs)
         return Node(node.id, node.meta, node.spec, description, node.status, node.role, node.manager, volumes=volumes)
 
 
@@ -150,19 +169,37 @@ class Views:
         self._known: dict[tuple[tuple[str, Access], ...], Visible] = {}
 
     def of(self, store: Store, rights: Rights) -> Visible:
-        if self._state != (store, store.index):
-            self._state, self._known = (store, store.index), {}
-        if (key := tuple((team.name, role) for team, role in rights.teams)) not in self._known:
-            # A stream keeps the rights with which it began, but the teams' settings must be those of this state.
-            teams = tuple((team.spec, role) for name, role in key if (team := store.named(Team, name)))
-            self._known[key] = Visible(store, Rights(teams=teams))
+        state = (store, store.index)
+        if self._state != state:
+            self._state = state
+            self._known = {}
+        key = tuple((team.name, role) for team, role in rights.teams)
+        if key not in self._known:
+            self._known[key] = Visible(store, _with_current_teams(store, rights))
         return self._known[key]
+
+
+def _with_current_teams(view: View, rights: Rights) -> Rights:
+    """Return the roles in teams with the teams' present settings. A stream still has those with which it began."""
+    teams = []
+    for former, role in rights.teams:
+        if team := view.named(Team, former.name):
+            teams.append((team.spec, role))
+    return Rights(teams=tuple(teams))
 
 
 def _cluster(cluster: Cluster) -> Cluster:
     """Return what clients need for a deployment, without keys and join tokens."""
-    kept = ("name", "task_history_limit", "volume_placement", "image_cache", "encrypt_networks", "log_limit")
-    spec = ClusterSpec(**{key: getattr(cluster.spec, key) for key in (*kept, "release_policy", "release_history")})
+    spec = ClusterSpec(
+        name=cluster.spec.name,
+        task_history_limit=cluster.spec.task_history_limit,
+        volume_placement=cluster.spec.volume_placement,
+        image_cache=cluster.spec.image_cache,
+        encrypt_networks=cluster.spec.encrypt_networks,
+        log_limit=cluster.spec.log_limit,
+        release_policy=cluster.spec.release_policy,
+        release_history=cluster.spec.release_history,
+    )
     return Cluster(
         cluster.id,
         cluster.meta,
@@ -178,7 +215,8 @@ def _for_viewers(item: StoreObject) -> StoreObject:
     """Return a team's object without the values that often contain passwords."""
     match item:
         case Service():
-            return changed(item, spec=_spec(item.spec), previous_spec=item.previous_spec and _spec(item.previous_spec))
+            previous_spec = _spec(item.previous_spec) if item.previous_spec else None
+            return changed(item, spec=_spec(item.spec), previous_spec=previous_spec)
         case Secret() | Config():
             return with_data(item, b"")
         case Volume():
@@ -191,7 +229,10 @@ def _for_viewers(item: StoreObject) -> StoreObject:
 
 @lru_cache(maxsize=256)
 def _packed_specs(data: bytes) -> bytes:
-    return packed(Specs(*({name: _spec(spec) for name, spec in part.items()} for part in unpacked(data))))
+    specs = unpacked(data)
+    wanted = {name: _spec(spec) for name, spec in specs.wanted.items()}
+    earlier = {name: _spec(spec) for name, spec in specs.earlier.items()}
+    return packed(Specs(wanted, earlier))
 
 
 def _spec(spec: ServiceSpec) -> ServiceSpec:
@@ -199,21 +240,33 @@ def _spec(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _task_spec(spec: TaskSpec) -> TaskSpec:
-    old, options, check = spec.container, spec.container.run_options, spec.container.health_check
+    old = spec.container
     container = replace(
         old,
         env=_variables(old.env),
         command=_command(old.command),
         args=_command(old.args),
-        health_check=check and replace(check, test=(*check.test[:1], *_command(check.test[1:]))),
+        health_check=_health_check(old.health_check),
         mounts=tuple(map(_mount, old.mounts)),
-        run_options=options
-        and replace(
-            options, post_start=tuple(map(_hook, options.post_start)), pre_stop=tuple(map(_hook, options.pre_stop))
-        ),
+        run_options=_run_options(old.run_options),
     )
     labels = _labels(spec.service_labels)
     return replace(spec, container=container, log_driver=_log_driver(spec.log_driver), service_labels=labels)
+
+
+def _health_check(check: HealthCheck | None) -> HealthCheck | None:
+    if check is None:
+        return None
+    kind = check.test[:1]  # such as CMD or NONE
+    return replace(check, test=kind + _command(check.test[1:]))
+
+
+def _run_options(options: RunOptions | None) -> RunOptions | None:
+    if options is None:
+        return None
+    post_start = tuple(map(_hook, options.post_start))
+    pre_stop = tuple(map(_hook, options.pre_stop))
+    return replace(options, post_start=post_start, pre_stop=pre_stop)
 
 
 def _hook(hook: Hook) -> Hook:
@@ -228,7 +281,9 @@ def _mount(mount: Mount) -> Mount:
 
 
 def _log_driver(driver: LogDriver | None) -> LogDriver | None:
-    return driver and LogDriver(driver.name, dict.fromkeys(driver.options, HIDDEN))
+    if driver is None:
+        return None
+    return LogDriver(driver.name, dict.fromkeys(driver.options, HIDDEN))
 
 
 def _labels(labels: Mapping[str, str]) -> Mapping[str, str]:

@@ -32,7 +32,7 @@ PURE_MODULES = {
     "manager/notifications": "*",
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths releases"
-    " team_fields team_rules teams",
+    " team_fields team_references team_rules teams",
     "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
     " router_state servers settings traffic",
     "manager/routing/certificates": "findings",

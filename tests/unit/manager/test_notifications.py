@@ -12,7 +12,7 @@ from manager.diagnosis.cluster import merged, of_objects
 from manager.notifications.causes import Problem, problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import MOST_QUEUED, next_message, of_notifiers, record_attempt, with_news
-from manager.queries.finding import Code, Finding, Severity, subject_of
+from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, subject_of
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -140,3 +140,14 @@ def test_failed_backup_is_reported_once_although_it_is_retried(cluster):
             cluster.respond(None, is_done=True, error=f"no space at {cluster.now // SECOND}")
         titles += cluster.watch(10)
     assert titles == ["Problem: volume data"]
+
+
+def test_expired_certificate_gets_a_second_message_and_an_integer_stage(cluster):
+    route = Subject(SubjectKind.ROUTE, "shop.example.com")
+    for severity, message in ((Severity.WARNING, "it expires soon"), (Severity.ERROR, "it has expired")):
+        finding = Finding(Code.CERTIFICATE, severity, message, subject=route)
+        due = problems_in(cluster.store, [finding], cluster.now).by_key
+        (problem,) = due.values()
+        assert type(problem.stage) is int  # protobuf deprecates a bool in an integer field
+        cluster.enqueue(due)
+    assert [message.body.splitlines()[0] for message in cluster.notifier.queue] == ["it expires soon", "it has expired"]

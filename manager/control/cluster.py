@@ -43,22 +43,37 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
         raise OutOfSequence
-    spec = replace(  # Docker's clients omit these settings
-        spec,
-        encrypt_networks=cluster.spec.encrypt_networks,
-        volume_placement=spec.volume_placement or cluster.spec.volume_placement,
-        image_cache="" if spec.image_cache == OFF else spec.image_cache or cluster.spec.image_cache,
-        release_policy="" if spec.release_policy == SWARM else spec.release_policy or cluster.spec.release_policy,
-        release_history=cluster.spec.release_history if spec.release_history is None else spec.release_history or None,
-        log_limit=cluster.spec.log_limit if spec.log_limit is None else spec.log_limit,
-        backup=_backup_plan(tx, spec.backup, cluster.spec.backup),
-        backup_check=cluster.spec.backup_check if spec.backup_check is None else spec.backup_check,
-    )
-    if spec.release_policy == SAFE != cluster.spec.release_policy:
+    spec = _merged_spec(tx, spec, cluster.spec)
+    if spec.release_policy == SAFE and cluster.spec.release_policy != SAFE:
         _check_node_levels(tx)
     forced = spec.force_rotate != cluster.spec.force_rotate
     cluster = rotate_tokens(replace(cluster, spec=spec), worker=rotations.worker_token, manager=rotations.manager_token)
-    tx.update(_with_root(with_unlock_key(cluster, rotate=rotations.unlock_key), rotations, forced, now))
+    cluster = with_unlock_key(cluster, rotate=rotations.unlock_key)
+    tx.update(_with_root(cluster, rotations, forced, now))
+
+
+def _merged_spec(view: View, given: ClusterSpec, present: ClusterSpec) -> ClusterSpec:
+    """Return `given` with the present values of the settings that it omits, as Docker's clients do."""
+    release_history = present.release_history
+    if given.release_history is not None:
+        release_history = given.release_history or None  # 0 restores the default
+    return replace(
+        given,
+        encrypt_networks=present.encrypt_networks,
+        volume_placement=given.volume_placement or present.volume_placement,
+        image_cache=_merged_text(given.image_cache, present.image_cache, cleared_by=OFF),
+        release_policy=_merged_text(given.release_policy, present.release_policy, cleared_by=SWARM),
+        release_history=release_history,
+        log_limit=present.log_limit if given.log_limit is None else given.log_limit,
+        backup=_backup_plan(view, given.backup, present.backup),
+        backup_check=present.backup_check if given.backup_check is None else given.backup_check,
+    )
+
+
+def _merged_text(given: str, present: str, cleared_by: str) -> str:
+    if given == cleared_by:
+        return ""
+    return given or present
 
 
 def _backup_plan(view: View, given: str, present: str) -> str:

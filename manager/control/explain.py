@@ -83,16 +83,9 @@ def explain_task(scratch: Scratch, task: Task) -> Explanation:
     """
     waits = is_live(task) and is_waiting(task)
     if waits:
-        message = task.status.err or task.status.message
-        if blocking := blocking_task(scratch.tx, [task]):
-            message += f"; {blocking}"
+        message = _why_task_waits(scratch.tx, task)
     elif task.node_id:
-        message = f"the task has a node; the task's state is {task.status.state.name.lower()}"
-        if is_on_down_node(scratch.tx, task) and not is_dead(task):
-            message += f", but its node {host_of(scratch.tx, task)} is down"
-        message += f": {reason}" if (reason := reason_of(task)) else ""
-        if has_failed(task):
-            message += f": {remedy(scratch.tx, task)}"
+        message = _state_on_node(scratch.tx, task)
     else:
         message = "the task was stopped before it had a node"
     found = _verdicts(scratch, task) if waits else ()
@@ -138,6 +131,24 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
             for number in (planned[verdict.node_id],)
         ),
     )
+
+
+def _why_task_waits(view: View, task: Task) -> str:
+    message = task.status.err or task.status.message
+    if blocking := blocking_task(view, [task]):
+        message += f"; {blocking}"
+    return message
+
+
+def _state_on_node(view: View, task: Task) -> str:
+    message = f"the task has a node; the task's state is {task.status.state.name.lower()}"
+    if is_on_down_node(view, task) and not is_dead(task):
+        message += f", but its node {host_of(view, task)} is down"
+    if reason := reason_of(task):
+        message += f": {reason}"
+    if has_failed(task):
+        message += f": {remedy(view, task)}"
+    return message
 
 
 def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:

@@ -148,14 +148,16 @@ def _broken_tunnels(view: View, live: Sequence[Task]) -> dict[str, str]:
 
 
 def unserved_router_ports(view: View, router: Service) -> Iterator[Finding]:
-    ports, nodes = ingress_bindings(router), [node for node in view.nodes() if node.status.state is not NodeState.DOWN]
-    errors = {
-        hostname_of(node): "; ".join(messages)
-        for node in nodes
-        if (messages := [error.message for error in node.port_errors if error.binding in ports])
-    }
+    ports = ingress_bindings(router)
+    nodes = [node for node in view.nodes() if node.status.state is not NodeState.DOWN]
+    errors = {}
+    for node in nodes:
+        messages = [error.message for error in node.port_errors if error.binding in ports]
+        if messages:
+            errors[hostname_of(node)] = "; ".join(messages)
     if errors:
-        host, count = min(errors), f"{len(errors)} of {len(nodes)} {pluralize(len(nodes), 'node')}"
+        host = min(errors)
+        count = f"{len(errors)} of {len(nodes)} {pluralize(len(nodes), 'node')}"
         yield Finding(
             Code.PORT,
             Severity.WARNING if len(errors) < len(nodes) else Severity.ERROR,

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from core.model import NodeState, Service, ServiceMode, Task, TaskState
+from core.model import Node, NodeState, Service, ServiceMode, Task, TaskState
 from core.words import pluralize, shortened
 from manager.orchestrator.ordered import ORDERED, waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
@@ -46,33 +46,59 @@ def unplaced(view: View, service: Service, live: Sequence[Task], now: int) -> It
 
 def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
     """Yield findings about nodes that are down, and about a global service for which no node is eligible."""
-    name = service.spec.name
-    if stranded := sum(bool(task.volumes) and is_on_down_node(view, task) for task in live):
-        tasks = f"{stranded} of {len(live)} {pluralize(len(live), 'task')} of {name}"
+    yield from _lost_volumes(view, service.spec.name, live)
+    if service.spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
+        yield from _missing_global_tasks(view, service, live)
+    else:
+        yield from _lost_paths(view, service.spec.name, live)
+
+
+def _lost_volumes(view: View, name: str, live: Sequence[Task]) -> Iterator[Finding]:
+    stranded = [task for task in live if task.volumes and is_on_down_node(view, task)]
+    if stranded:
+        tasks = f"{len(stranded)} of {len(live)} {pluralize(len(live), 'task')} of {name}"
         yield Finding(Code.NODE, Severity.ERROR, f"{tasks} cannot be replaced, because the node with the data is down")
-    if service.spec.mode not in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
-        kept = next((task for task in live if is_on_down_node(view, task) and is_only_place(view, task)), None)
-        if kept is not None and (paths := access_of(view, kept)) is not None:
-            yield Finding(Code.NODE, Severity.ERROR, f"the tasks of {name} cannot be replaced: {paths.reason}")
+
+
+def _lost_paths(view: View, name: str, live: Sequence[Task]) -> Iterator[Finding]:
+    kept = next((task for task in live if is_on_down_node(view, task) and is_only_place(view, task)), None)
+    if kept is None:
+        return
+    paths = access_of(view, kept)
+    if paths is not None:
+        yield Finding(Code.NODE, Severity.ERROR, f"the tasks of {name} cannot be replaced: {paths.reason}")
+
+
+def _missing_global_tasks(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
+    has_run = service.spec.mode.is_job and any(view.tasks_of_service(service.id))
+    if has_run:
         return
     nodes = list(view.nodes())
-    has_run = service.spec.mode.is_job and any(view.tasks_of_service(service.id))
-    if not (live or has_run or any(may_have(view, node, service) for node in nodes)):
-        message = f"{name} has no task, because no node is ready, active and meets its constraints"
-        paths = access_of(view, example_task(service))
-        if paths is not None and paths.reason:
-            severity = Severity.PROGRESS if paths.is_pending else Severity.ERROR
-            yield Finding(Code.PLACEMENT, severity, f"{name} has no task: {paths.reason}")
-        else:
-            yield Finding(Code.PLACEMENT, Severity.ERROR, message + (" and has its paths" if paths else ""))
-    down = sorted(
-        hostname_of(node) + (f" ({node.status.message})" if node.status.message else "")
-        for node in nodes
-        if node.status.state is NodeState.DOWN and satisfies(node, service.spec.task)
-    )
-    if down and not has_run:
-        listed = shortened(", ".join(down), _LONGEST_LIST)
-        yield Finding(Code.NODE, Severity.NOTE, f"{name} has no task on nodes that are down: {listed}")
+    if not live and not any(may_have(view, node, service) for node in nodes):
+        yield _no_eligible_node(view, service)
+    down = [node for node in nodes if node.status.state is NodeState.DOWN and satisfies(node, service.spec.task)]
+    if down:
+        names = sorted(map(_hostname_with_message, down))
+        listed = shortened(", ".join(names), _LONGEST_LIST)
+        yield Finding(Code.NODE, Severity.NOTE, f"{service.spec.name} has no task on nodes that are down: {listed}")
+
+
+def _no_eligible_node(view: View, service: Service) -> Finding:
+    name = service.spec.name
+    paths = access_of(view, example_task(service))
+    if paths is not None and paths.reason:
+        severity = Severity.PROGRESS if paths.is_pending else Severity.ERROR
+        return Finding(Code.PLACEMENT, severity, f"{name} has no task: {paths.reason}")
+    message = f"{name} has no task, because no node is ready, active and meets its constraints"
+    if paths:
+        message += " and has its paths"
+    return Finding(Code.PLACEMENT, Severity.ERROR, message)
+
+
+def _hostname_with_message(node: Node) -> str:
+    if node.status.message:
+        return f"{hostname_of(node)} ({node.status.message})"
+    return hostname_of(node)
 
 
 def blocking_task(view: View, waiting: Iterable[Task]) -> str:
@@ -107,14 +133,20 @@ def summary(service: Service, waiting: Collection[Task], total: int, planned: bo
         return f"no task of {name} starts yet: {name} {service.wait_reason}"
     if planned and not total:
         return f"{name} would have no tasks"
-    if held := [task for task in waiting if waits_for_slot(task)]:
+    held = [task for task in waiting if waits_for_slot(task)]
+    if held:
         first = min(held, key=lambda task: task.slot)
         others = [task for task in waiting if not waits_for_slot(task)]
         order = f"{name}.{first.slot} {first.status.err}, because {name} has the label {ORDERED}"
         return f"{summary(service, others, total)}; {order}" if others else order
     if not waiting:
         return f"every task of {name} would get a node" if planned else f"no task of {name} waits for a node"
-    wait = "would wait" if planned else "waits" if len(waiting) == 1 else "wait"
+    if planned:
+        wait = "would wait"
+    elif len(waiting) == 1:
+        wait = "waits"
+    else:
+        wait = "wait"
     return f"{len(waiting)} of {total} {pluralize(total, 'task')} of {name} {wait} for a node: {main_reason(waiting)}"
 
 

@@ -222,17 +222,20 @@ def _ingress_of(view: View, service: Service) -> set[str]:
 
 def remedy(view: View, task: Task) -> Remedy:
     """Return what to do about a failed task."""
-    found, host = _template(task), host_of(view, task)
+    found = _template(task)
     words, command = found if isinstance(found, Remedy) else Remedy(found)
     if default := exceeded_default(view, task):
         words = f"{default}; to set one"
-    elif found is _OUT_OF_MEMORY and (limit := limits_of(TeamSpec(), task.spec).memory_bytes):
-        words = f"raise the service's memory limit of {format_size(limit)}"
+    elif found is _OUT_OF_MEMORY:
+        own_limit = limits_of(TeamSpec(), task.spec).memory_bytes
+        if own_limit:
+            words = f"raise the service's memory limit of {format_size(own_limit)}"
     if command == _KEEP_AWAY and _is_bound_to_a_host(task):
         command = ""
     elif command == _KEEP_AWAY:
         words += ", or keep the service's tasks off this node"
-    return Remedy(*(text.format(host=host, service=task.service_name) for text in (words, command)))
+    names = {"host": host_of(view, task), "service": task.service_name}
+    return Remedy(words.format_map(names), command.format_map(names))
 
 
 def exceeded_default(view: View, task: Task) -> str:

@@ -5,6 +5,7 @@ A warning is a gap that its command closes. A note is a cost that remains, or sa
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from core.docker.images import engine_name, reference_of
 from core.ids import IdSource
@@ -84,32 +85,47 @@ def risks_of(
 
 
 def _precautions(view: View, now: int) -> Iterator[Finding]:
-    kinds = {notifier.spec.is_heartbeat for notifier in view.all(Notifier)}
-    if False not in kinds:
-        yield _gap(
-            Code.NOTIFIER, "nobody gets a message about a problem", "add a receiver", "pyswarm notify add NAME -"
-        )
-    if True not in kinds:
+    yield from _missing_notifiers(view)
+    yield from _cluster_backup(view, now)
+    yield from _unfinished_upgrade(view)
+    if view.cluster is not None and view.cluster.spec.log_limit is None:
+        command = "pyswarm update --log-limit 50m"
+        yield _gap(Code.LOG_LIMIT, "logs can fill the disks", "limit those of new tasks", command)
+
+
+def _missing_notifiers(view: View) -> Iterator[Finding]:
+    has_receiver = any(not notifier.spec.is_heartbeat for notifier in view.all(Notifier))
+    has_heartbeat = any(notifier.spec.is_heartbeat for notifier in view.all(Notifier))
+    if not has_receiver:
+        command = "pyswarm notify add NAME -"
+        yield _gap(Code.NOTIFIER, "nobody gets a message about a problem", "add a receiver", command)
+    if not has_heartbeat:
         command = "pyswarm notify add --heartbeat NAME -"
         yield _gap(Code.NOTIFIER, "nobody notices if the whole cluster is down", "add a heartbeat", command)
-    if (planned := cluster_plan(view)) is None:
+
+
+def _cluster_backup(view: View, now: int) -> Iterator[Finding]:
+    planned = cluster_plan(view)
+    if planned is None:
         yield _gap(Code.BACKUP, "the cluster does not back itself up", *_backups(view, "pyswarm update"))
-    elif host := planned[0].cluster_backup.hostname:
+        return
+    target, _ = planned
+    backup = target.cluster_backup
+    if backup.hostname:
         remedy = "use a target on another machine, such as S3 or SFTP"
-        yield _gap(Code.BACKUP, f"the cluster's own backup is on {host} itself", remedy, _NO_TARGET.command)
-    elif at := planned[0].cluster_backup.data_at:
-        yield Finding(Code.BACKUP, Severity.NOTE, f"the cluster's own backup is {age_of(now - at)} old")
+        yield _gap(Code.BACKUP, f"the cluster's own backup is on {backup.hostname} itself", remedy, _NO_TARGET.command)
+    elif backup.data_at:
+        yield Finding(Code.BACKUP, Severity.NOTE, f"the cluster's own backup is {age_of(now - backup.data_at)} old")
+
+
+def _unfinished_upgrade(view: View) -> Iterator[Finding]:
     if view.cluster is not None and FORMER_HEARTBEAT in view.cluster.spec.labels:
         message = "an upgrade has not ended, so a failed node is noticed late"
         yield _gap(Code.VERSIONS, message, "if it was interrupted, repeat it", "pyswarm node upgrade")
-    for node in (node for node in view.nodes() if FORMER_AVAILABILITY in node.spec.labels):
-        message, remedy = f"an upgrade has drained {hostname_of(node)}", "if it was interrupted, this reactivates it"
-        if node.spec.availability is Availability.DRAIN:
-            yield _gap(Code.VERSIONS, message, remedy, "pyswarm node upgrade")
-    if view.cluster is not None and view.cluster.spec.log_limit is None:
-        yield _gap(
-            Code.LOG_LIMIT, "logs can fill the disks", "limit those of new tasks", "pyswarm update --log-limit 50m"
-        )
+    for node in view.nodes():
+        if FORMER_AVAILABILITY in node.spec.labels and node.spec.availability is Availability.DRAIN:
+            message = f"an upgrade has drained {hostname_of(node)}"
+            yield _gap(Code.VERSIONS, message, "if it was interrupted, this reactivates it", "pyswarm node upgrade")
 
 
 def _backups(view: View, command: str, name: str = "") -> Remedy:
@@ -130,12 +146,15 @@ def _quorum(voters: dict[str, bool], node_id: str) -> Finding:
 
 def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Finding]:
     for volume in sorted(homed_on(view, node.id), key=lambda volume: volume.spec.name):
-        name, (at, kind) = volume.spec.name, _newest_copy(view, volume)
+        name = volume.spec.name
         if not policy_of(view, volume.labels).waits:
             command = f"pyswarm volume update --placement pin {name}"
             yield _gap(Code.DATA_LOSS, f"tasks start without the data of volume {name}", "let them wait", command)
-        if at:
-            yield Finding(Code.DATA_LOSS, Severity.NOTE, f"volume {name} has a {kind} that is {age_of(now - at)} old")
+        copy = _newest_copy(view, volume)
+        if copy.at:
+            kind = "standby copy" if copy.is_standby else "backup"
+            message = f"volume {name} has a {kind} that is {age_of(now - copy.at)} old"
+            yield Finding(Code.DATA_LOSS, Severity.NOTE, message)
         else:
             yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_backups(view, "pyswarm volume update", name))
     for folder in folders_on(view, node.id):
@@ -152,14 +171,22 @@ def _unbound(name: str, state: str) -> Finding:
     return Finding(Code.DATA_LOSS, Severity.NOTE, f"volume {name} {state}", remedy, command="pyswarm volume ls --all")
 
 
-def _newest_copy(view: View, volume: Volume) -> tuple[int, str]:
-    """Return the time and the kind of the newest copy that can be used without the home. The time is 0 for none."""
+class _Copy(NamedTuple):
+    """A backup or a standby copy of a volume."""
+
+    at: int = 0
+    """The time (ns) of its data; 0 if there is no copy."""
+    is_standby: bool = False
+
+
+def _newest_copy(view: View, volume: Volume) -> _Copy:
+    """Return the newest copy that can be used without the home."""
     standbys = standby_copies(view, volume.spec.name)
-    copies = [(copy.at, "standby copy") for node, copy in standbys if node.status.state is not NodeState.DOWN]
+    copies = [_Copy(copy.at, is_standby=True) for node, copy in standbys if node.status.state is not NodeState.DOWN]
     if volume.snapshots and volume.backup.data_at:
         is_unread = backup_state(volume) is BackupState.UNREADABLE
-        copies.append((volume.backup_check.read_at if is_unread else volume.backup.data_at, "backup"))
-    return max(copies, default=(0, ""))
+        copies.append(_Copy(volume.backup_check.read_at if is_unread else volume.backup.data_at))
+    return max(copies, default=_Copy())
 
 
 def _serving_tasks(view: View, node: Node) -> dict[str, list[Task]]:
@@ -195,17 +222,35 @@ def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding, ow
 
 
 def _pinned(view: View, lost: Sequence[Task]) -> Finding | None:
-    claims = [claim for task in lost for member in (task, *tasks_beside(view, task)) for claim in member.volumes]
-    volumes = [volume for claim in claims if (volume := view.get(Volume, claim.volume_id))]
-    if volume := next((volume for volume in volumes if policy_of(view, volume.labels).waits), None):
-        name, (at, kind) = volume.spec.name, _newest_copy(view, volume)
-        message = f"it waits for the volume {name}"
-        if not at:
-            return _gap(Code.OUTAGE, message, *_backups(view, "pyswarm volume update", name))
-        command = f"pyswarm volume restore --node-is-off {'' if kind == 'backup' else '--from standby '}{name}"
-        command = command if view.size()[0] > 1 else "pyswarm recover --ssh root@HOST --credentials FILE URL"
-        return Finding(Code.OUTAGE, Severity.NOTE, message, "if the node does not come back", command=command)
+    """Return a finding about the first volume for which the replacements of the lost tasks would wait."""
+    for task in lost:
+        for volume in _volumes_of_group(view, task):
+            if policy_of(view, volume.labels).waits:
+                return _wait_for_volume(view, volume)
     return None
+
+
+def _volumes_of_group(view: View, task: Task) -> Iterator[Volume]:
+    for member in (task, *tasks_beside(view, task)):
+        for claim in member.volumes:
+            if volume := view.get(Volume, claim.volume_id):
+                yield volume
+
+
+def _wait_for_volume(view: View, volume: Volume) -> Finding:
+    name = volume.spec.name
+    message = f"it waits for the volume {name}"
+    copy = _newest_copy(view, volume)
+    if not copy.at:
+        return _gap(Code.OUTAGE, message, *_backups(view, "pyswarm volume update", name))
+    node_count, _ = view.size()
+    if node_count <= 1:
+        command = "pyswarm recover --ssh root@HOST --credentials FILE URL"
+    elif copy.is_standby:
+        command = f"pyswarm volume restore --node-is-off --from standby {name}"
+    else:
+        command = f"pyswarm volume restore --node-is-off {name}"
+    return Finding(Code.OUTAGE, Severity.NOTE, message, "if the node does not come back", command=command)
 
 
 def _why_unreplaced(view: View, service: Service, lost: Sequence[Task], waiting: Sequence[Task]) -> Finding:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from core.model import Service, ServiceMode, Task, UpdateState
+from core.model import Service, ServiceMode, Task, UpdateState, UpdateStatus
 from core.settings.labels import NO_NODE, STOPPED
 from core.settings.routes import ROUTER_NAME, is_router
 from core.words import pluralize
@@ -36,7 +36,13 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if not live and (stopped := _stopped_by_migration(service)):
         return about(subject_of(service), [stopped])
     stable = sidecars.in_run_of_main(view, without_canary(service))
-    ended = sidecars.of_sidecar if is_sidecar(service) else not_restarted
+    if service.halted:
+        ended = _halted(view, service)
+    elif is_sidecar(service):
+        ended = sidecars.of_sidecar(view, stable, now)
+    else:
+        ended = not_restarted(view, stable, now)
+    up_to_date = [task for task in live if not is_dirty(view, task, service_for(service, task))]
     found = [
         *_update(view, service, now),
         *of_cron_job(view, service, now),
@@ -45,11 +51,11 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *missing_copies(view, service, live),
         *_failing_dependencies(view, service, now),
         *failures(view, stable, now),
-        *(_halted(view, service) if service.halted else ended(view, stable, now)),
+        *ended,
         *sidecars.of_main(view, service, now),
-        *assigned(view, [task for task in live if not is_dirty(view, task, service_for(service, task))], now),
+        *assigned(view, up_to_date, now),
         *on_nodes(view, service, live),
-        *(Finding(Code.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
+        *_ambiguous_names(view, service),
         *findings.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
         *findings.transfers(view, service),
         *policy.findings_of(view, service),
@@ -60,10 +66,19 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         # The next task of a crash loop is always about to start, or has just started.
         found = [item for item in found if item.severity is not Severity.PROGRESS and item.code is not Code.RUNNING]
     if is_router(service.spec.task):
-        found = [
-            replace(item, remedy=_OF_ROUTER, command="") if item.code in _ABOUT_THE_SPEC else item for item in found
-        ]
+        found = [_with_remedy_for_router(item) for item in found]
     return about(subject_of(service), found)
+
+
+def _ambiguous_names(view: View, service: Service) -> Iterator[Finding]:
+    for text in ambiguous_names.of_service(view, service):
+        yield Finding(Code.NAME, Severity.WARNING, text)
+
+
+def _with_remedy_for_router(finding: Finding) -> Finding:
+    if finding.code in _ABOUT_THE_SPEC:
+        return replace(finding, remedy=_OF_ROUTER, command="")
+    return finding
 
 
 def _halted(view: View, service: Service) -> Iterator[Finding]:
@@ -94,36 +109,61 @@ def _stopped_by_migration(service: Service) -> Finding | None:
 
 
 def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
-    status, state, name = service.update_status, state_of(service), service.spec.name
+    status = service.update_status
     if status is None:
         return
-    task_id, cause = failure_of(status)
-    task, rollback = view.task(task_id), f"pyswarm service rollback {name}"
+    state = state_of(service)
     if awaited(service, now):
+        rollback = f"pyswarm service rollback {service.spec.name}"
         yield Finding(Code.UPDATE, Severity.WARNING, status.message, "to keep the old tasks", command=rollback)
     elif state in ROLLING:
         yield Finding(Code.UPDATE, Severity.PROGRESS, status.message)
     elif state in HALTED:
-        noun = "update" if state is UpdateState.PAUSED else "rollback"
-        ways = Remedy("correct the service and update it again")
-        if state is UpdateState.PAUSED and service.previous_spec is not None:
-            ways = Remedy(f"{ways}, or return to the previous spec", rollback)
-        for number, way in enumerate(sidecars.ways_out_of_pause(view, service)):
-            ways = way if status.is_for_sidecars and not number else way._replace(words=f"{ways}; {way.words}")
-        message = f"the {noun} is paused, because {_failure(view, task, cause)}" if task_id else status.message
-        yield Finding(Code.UPDATE, Severity.ERROR, message, ways.words, command=ways.command)
-    elif state is UpdateState.ROLLBACK_COMPLETED and (task_id or cause):
-        age, reason = now - status.completed_at, _failure(view, task, cause) if task_id else cause
-        yield Finding(
-            Code.ROLLED_BACK,
-            Severity.WARNING if age < ROLLBACK_WARNING else Severity.NOTE,
-            f"the last update was rolled back {whole_seconds(age)} ago, because {reason}",
-            f"the sidecars of {name} run with their previous specs"
-            if status.is_for_sidecars
-            else f"{name} runs with its previous spec; to see what the update changed",
-            task,
-            command="" if status.is_for_sidecars else f"pyswarm service history {name}",
-        )
+        yield _paused(view, service, status)
+    elif state is UpdateState.ROLLBACK_COMPLETED:
+        yield from _rolled_back(view, service.spec.name, status, now)
+
+
+def _paused(view: View, service: Service, status: UpdateStatus) -> Finding:
+    task_id, cause = failure_of(status)
+    message = status.message
+    if task_id:
+        noun = "update" if state_of(service) is UpdateState.PAUSED else "rollback"
+        message = f"the {noun} is paused, because {_failure(view, view.task(task_id), cause)}"
+    *others, last = _ways_out_of_pause(view, service, status)
+    # A finding has only one command, so the other commands become part of the text.
+    words = "; ".join([*map(str, others), last.words])
+    return Finding(Code.UPDATE, Severity.ERROR, message, words, command=last.command)
+
+
+def _ways_out_of_pause(view: View, service: Service, status: UpdateStatus) -> list[Remedy]:
+    """Return at least one remedy for a paused update or rollback."""
+    of_sidecars = list(sidecars.ways_out_of_pause(view, service))
+    if status.is_for_sidecars and of_sidecars:
+        return of_sidecars
+    own = Remedy("correct the service and update it again")
+    if state_of(service) is UpdateState.PAUSED and service.previous_spec is not None:
+        own = Remedy(f"{own.words}, or return to the previous spec", f"pyswarm service rollback {service.spec.name}")
+    return [own, *of_sidecars]
+
+
+def _rolled_back(view: View, name: str, status: UpdateStatus, now: int) -> Iterator[Finding]:
+    """Yield a finding about a completed rollback, if a failure has caused it."""
+    task_id, cause = failure_of(status)
+    if not task_id and not cause:
+        return
+    task = view.task(task_id)
+    reason = _failure(view, task, cause) if task_id else cause
+    age = now - status.completed_at
+    severity = Severity.WARNING if age < ROLLBACK_WARNING else Severity.NOTE
+    message = f"the last update was rolled back {whole_seconds(age)} ago, because {reason}"
+    if status.is_for_sidecars:
+        words = f"the sidecars of {name} run with their previous specs"
+        command = ""
+    else:
+        words = f"{name} runs with its previous spec; to see what the update changed"
+        command = f"pyswarm service history {name}"
+    yield Finding(Code.ROLLED_BACK, severity, message, words, task, command=command)
 
 
 def _failure(view: View, task: Task | None, cause: str) -> str:

@@ -103,8 +103,7 @@ class NetworkTable:
         changed: set[str] = set()
         events = with_main_tasks(view, tuple(events))
         if any(isinstance(event.object, Team) for event in events):  # it decides which names are private
-            members: list[StoreObject] = [*view.services(), *(task for task in view.tasks() if task.addresses)]
-            events = [*events, *(Event(EventKind.UPDATE, item, item) for item in members)]
+            events = [*events, *_updates_of_all_members(view)]
         ingress = set(self._ingress)
         for event in events:
             if isinstance(event.object, Network):
@@ -113,32 +112,10 @@ class NetworkTable:
             for node in view.nodes():
                 changed |= self._set_endpoints(node, version, effect)
         for event in events:
-            item = event.object
-            deleted = event.kind is EventKind.DELETE
-            if isinstance(item, Node):
-                tasks = self._update_node(event, item, view, version)
-                effect.nodes |= self._ring.update(item, deleted)
-                changed |= self._set_endpoints(item, version, effect)
-                for task in tasks:
-                    changed |= self._update_task(task, view, version, effect)
-                for container in view.attached_containers_of_node(item.id):
-                    changed |= self._update_container(container, view, version, effect)
-            elif isinstance(item, Service):
-                shared = shared_networks(view, item.spec.name, (one.network_id for one in item.spec.task.networks))
-                entries = {} if deleted else entries_of(item, self._ingress, shared)
-                changed |= self._update_service(item, entries, version)
-            elif isinstance(item, Task):
-                changed |= self._update_task(item, None if deleted else view, version, effect)
-            elif isinstance(item, AttachedContainer):
-                changed |= self._update_container(item, None if deleted else view, version, effect)
+            changed |= self._observe_member(event, view, version, effect)
         if changed:
             self.version = version
-            effect.nodes |= self._users_of(changed - self._ingress)
-            for network_id in changed & self._ingress:
-                network = self._networks[network_id]
-                able = self._able(network_id)
-                concerned = able if network.shared_at == version else able & network.users.keys()
-                effect.others |= concerned - effect.nodes
+            self._add_concerned_nodes(changed, version, effect)
         for network_id in changed:
             if self._networks[network_id].is_unused:
                 del self._networks[network_id]
@@ -222,6 +199,45 @@ class NetworkTable:
         network.settings, network.set_at = settings, version
         network.changed()
         return {item.id}
+
+    def _observe_member(self, event: Event, view: View, version: int, effect: Effect) -> set[str]:
+        """Apply an event about a node, service, task or container. Return the ids of changed networks."""
+        item = event.object
+        is_deleted = event.kind is EventKind.DELETE
+        if isinstance(item, Task):
+            return self._update_task(item, None if is_deleted else view, version, effect)
+        if isinstance(item, AttachedContainer):
+            return self._update_container(item, None if is_deleted else view, version, effect)
+        if isinstance(item, Node):
+            return self._observe_node(event, item, view, version, effect)
+        if isinstance(item, Service):
+            if is_deleted:
+                return self._update_service(item, {}, version)
+            network_ids = (reference.network_id for reference in item.spec.task.networks)
+            shared = shared_networks(view, item.spec.name, network_ids)
+            return self._update_service(item, entries_of(item, self._ingress, shared), version)
+        return set()
+
+    def _observe_node(self, event: Event, node: Node, view: View, version: int, effect: Effect) -> set[str]:
+        """Update the node with its tasks and containers. Return the ids of changed networks."""
+        tasks = self._update_node(event, node, view, version)
+        effect.nodes |= self._ring.update(node, event.kind is EventKind.DELETE)
+        changed: set[str] = set()
+        changed |= self._set_endpoints(node, version, effect)
+        for task in tasks:
+            changed |= self._update_task(task, view, version, effect)
+        for container in view.attached_containers_of_node(node.id):
+            changed |= self._update_container(container, view, version, effect)
+        return changed
+
+    def _add_concerned_nodes(self, changed: set[str], version: int, effect: Effect) -> None:
+        """Add to `effect` the nodes that need the changes of the networks with these ids."""
+        effect.nodes |= self._users_of(changed - self._ingress)
+        for network_id in changed & self._ingress:
+            network = self._networks[network_id]
+            able = self._able(network_id)
+            concerned = able if network.shared_at == version else able & network.users.keys()
+            effect.others |= concerned - effect.nodes
 
     def _update_node(self, event: Event, node: Node, view: View, version: int) -> Iterable[Task]:
         """Return the tasks whose peers may have changed."""
@@ -342,6 +358,15 @@ class NetworkTable:
             served = tuple(sorted(key for key in peers if key not in old or old[key].serving or key in withheld))
             if served:
                 effect.stopping.setdefault(served, []).append(task.id)
+
+
+def _updates_of_all_members(view: View) -> Iterator[Event]:
+    """Yield an update without a change for each service, and for each task that has addresses."""
+    for service in view.services():
+        yield Event(EventKind.UPDATE, service, service)
+    for task in view.tasks():
+        if task.addresses:
+            yield Event(EventKind.UPDATE, task, task)
 
 
 class NodeNetworks:

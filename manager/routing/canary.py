@@ -101,14 +101,15 @@ class CanarySupervisor:
             self._observed.pop(service_id, None)
             return
         canaries = [task for task in tx.tasks_of_service(service_id) if task.is_canary and is_wanted(task)]
-        sums, seen = self._traffic(service_id), self._observed.get(service_id)
-        if seen is None or seen.stored != service.canary:
-            seen = self._observed[service_id] = _Observed(service.canary, service.canary, sums, {}, now)
-        seen.add(sums, canaries, now)
+        seen = self._observe(service_id, service.canary, canaries, now)
         status = seen.status
         self._timers.set(service_id, now + _PERIOD)
-        failure = _failed_task(canaries, seen.refusing_since, now)
-        if failure := failure or too_many_errors(status, settings) or too_many_aborts(status, settings):
+        failure = (
+            _failed_task(canaries, seen.refusing_since, now)
+            or too_many_errors(status, settings)
+            or too_many_aborts(status, settings)
+        )
+        if failure:
             fail(tx, service, failure, now)
             return
         running = sum(is_running(tx, task) for task in canaries)
@@ -119,15 +120,30 @@ class CanarySupervisor:
                 promote(tx, service, "the canary was promoted", now)
                 return
         needed = tasks_for(settings, status.step, replicas_of(service))
-        if (missing := min(needed - len(canaries), limit - tx.mark)) > 0:
+        missing = min(needed - len(canaries), limit - tx.mark)
+        if missing > 0:
             for slot in _free_slots(tx, service, canaries)[:missing]:
-                tx.create(replace(new_task(service, slot, "", self._ids, now, TaskState.RUNNING), is_canary=True))
+                task = new_task(service, slot, "", self._ids, now, TaskState.RUNNING)
+                tx.create(replace(task, is_canary=True))
         if tx.mark >= limit:
             self._timers.set(service_id, now)
         if not status.step_started_at and 0 < needed <= running and not _has_earlier_canaries(tx, service, now):
             status = _started(status, settings.steps[status.step], now)
-        if _store(tx, service, status, _message(service, status, settings, now), seen.stored_at, now):
-            seen.stored, seen.status, seen.stored_at = status, status, now
+        message = _message(service, status, settings, now)
+        if _store(tx, service, status, message, seen.stored_at, now):
+            seen.stored = status
+            seen.status = status
+            seen.stored_at = now
+
+    def _observe(self, service_id: str, stored: CanaryStatus, canaries: Sequence[Task], now: int) -> _Observed:
+        """Add the latest traffic to the service's counts. Start from `stored` if another writer has changed it."""
+        sums = self._traffic(service_id)
+        seen = self._observed.get(service_id)
+        if seen is None or seen.stored != stored:
+            seen = _Observed(stored, stored, sums, {}, now)
+            self._observed[service_id] = seen
+        seen.add(sums, canaries, now)
+        return seen
 
 
 def tasks_for(settings: Canary, step: int, replicas: int) -> int:

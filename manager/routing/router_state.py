@@ -115,18 +115,21 @@ class RouterTable:
         yield part
 
     def _note(self, view: View, event: Event, outdated: _Outdated, version: int) -> None:
-        item, old, is_deleted = event.object, event.old, event.kind is EventKind.DELETE
+        """Add to `outdated` what the event may have changed."""
+        item = event.object
+        old = event.old
+        is_deleted = event.kind is EventKind.DELETE
         if isinstance(item, Task):
             if is_router(item):
                 self._update_router(item, is_deleted, version)
-            elif item.service_id in self._routed:
-                outdated.tasks[item.id] = item.service_id
-            elif item.main is not None and (main := main_task_of(view, item)).service_id in self._routed:
-                outdated.tasks[main.id] = main.service_id
+            else:
+                self._note_task(view, item, outdated)
         elif isinstance(item, Service):
             if is_deleted or not isinstance(old, Service) or old.spec_version != item.spec_version:
                 services, hosts = self._claims.put(item, is_deleted)
-                outdated.specs |= services | ({item.id} & self._routed.keys())
+                outdated.specs |= services
+                if item.id in self._routed:
+                    outdated.specs.add(item.id)
                 outdated.hosts |= hosts
             elif item.id in self._routed:
                 outdated.services.add(item.id)
@@ -134,13 +137,30 @@ class RouterTable:
             if is_deleted or (isinstance(old, Node) and _reach_of(old) != _reach_of(item)):
                 outdated.tasks.update((task.id, task.service_id) for task in view.tasks_of_node(item.id))
         elif isinstance(item, Secret):
-            outdated.services.update(
-                key for key, found in self._routed.items() if any(r.password for r in found.routes)
-            )
+            outdated.services.update(self._services_with_passwords())
         elif isinstance(item, Certificate):
             outdated.certificates.add(item.spec.name)
-        elif isinstance(item, Router | Gateway) and (settings := _settings_of(view)) != self._settings:
-            self._settings, self._settings_at = settings, version
+        elif isinstance(item, Router | Gateway):
+            self._update_settings(view, version)
+
+    def _note_task(self, view: View, task: Task, outdated: _Outdated) -> None:
+        if task.service_id in self._routed:
+            outdated.tasks[task.id] = task.service_id
+        elif task.main is not None:
+            main = main_task_of(view, task)
+            if main.service_id in self._routed:
+                outdated.tasks[main.id] = main.service_id
+
+    def _services_with_passwords(self) -> Iterator[str]:
+        for service_id, routed in self._routed.items():
+            if any(route.password for route in routed.routes):
+                yield service_id
+
+    def _update_settings(self, view: View, version: int) -> None:
+        settings = _settings_of(view)
+        if settings != self._settings:
+            self._settings = settings
+            self._settings_at = version
             self._changed(version)
 
     def _update_router(self, task: Task, is_deleted: bool, version: int) -> None:

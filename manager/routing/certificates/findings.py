@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from core.clock import SECOND
+from core.model import Certificate
 from core.model.certificates import OWN
 from core.settings.acme import has_consent
 from core.settings.routes import AUTO, is_internal
@@ -19,34 +20,40 @@ _LIST = Remedy("to see all certificates", "pyswarm cert ls")
 
 def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> Iterator[Finding]:
     """Yield what is wrong with the certificate. A route answers without the certificate of a name that redirects."""
-    certificate, fatal = choice.certificate, Severity.WARNING if is_redirect else Severity.ERROR
+    severity_if_unusable = Severity.WARNING if is_redirect else Severity.ERROR
+    certificate = choice.certificate
     if certificate is None:
-        message = choice.problem if choice.names_host else f"no certificate for {host}: {choice.problem}"
-        if choice.is_blocked:
-            yield Finding(Code.CERTIFICATE, fatal, message, _LIST.words, command=_LIST.command)
-        else:
-            yield Finding(Code.CERTIFICATE, Severity.PROGRESS, message, is_undecided=True)
+        yield _missing(choice, host, severity_if_unusable)
         return
     left = certificate.not_after - now
-    remedy, command = Remedy(choice.problem) if choice.problem else _LIST
-    if certificate.spec.issuer == OWN and not choice.problem:
-        remedy, command = f"store a new one in {certificate.spec.name}, with `pyswarm secret update`", ""
     if left <= 0:
-        yield Finding(
-            Code.CERTIFICATE,
-            fatal,
-            f"the certificate for {host} expired {_roughly(-left)} ago",
-            remedy,
-            command=command,
-        )
+        severity = severity_if_unusable
+        message = f"the certificate for {host} expired {_roughly(-left)} ago"
     elif expires_soon(certificate, now):
+        severity = Severity.WARNING
         message = f"the certificate for {host} expires in {_roughly(left)}"
-        yield Finding(Code.CERTIFICATE, Severity.WARNING, message, remedy, command=command)
     elif choice.problem:
+        severity = Severity.WARNING if choice.is_blocked else Severity.NOTE
         message = f"the certificate for {host} is valid for {_roughly(left)}, but cannot be renewed"
-        yield Finding(
-            Code.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy, command=command
-        )
+    else:
+        return
+    remedy = _how_to_renew(certificate, choice.problem)
+    yield Finding(Code.CERTIFICATE, severity, message, remedy.words, command=remedy.command)
+
+
+def _missing(choice: Choice, host: str, severity_if_blocked: Severity) -> Finding:
+    message = choice.problem if choice.names_host else f"no certificate for {host}: {choice.problem}"
+    if choice.is_blocked:
+        return Finding(Code.CERTIFICATE, severity_if_blocked, message, _LIST.words, command=_LIST.command)
+    return Finding(Code.CERTIFICATE, Severity.PROGRESS, message, is_undecided=True)
+
+
+def _how_to_renew(certificate: Certificate, problem: str) -> Remedy:
+    if problem:
+        return Remedy(problem)
+    if certificate.spec.issuer == OWN:
+        return Remedy(f"store a new one in {certificate.spec.name}, with `pyswarm secret update`")
+    return _LIST
 
 
 def of_gateway(view: View, now: int) -> list[Finding]:

@@ -77,16 +77,13 @@ class CertificateKeeper:
         return self._paused_until if self._names else self._expiries.next
 
     def _observe(self, view: View, event: Event) -> None:
-        item, old = event.object, event.old
+        item = event.object
         if isinstance(item, Service):
-            before = old if isinstance(old, Service) else None
-            if event.kind is EventKind.DELETE:
-                self._change_needs(item.id, names_needed_by(item), set())
-            elif before is None or before.spec.labels != item.spec.labels:
-                self._change_needs(item.id, names_needed_by(before) if before else set(), names_needed_by(item))
+            self._observe_service(event, item)
         elif isinstance(item, Gateway):
-            hosts = set() if event.kind is EventKind.DELETE else {item.spec.host}
-            self._change_needs(item.id, {old.spec.host} if isinstance(old, Gateway) else set(), hosts)
+            before = {event.old.spec.host} if isinstance(event.old, Gateway) else set()
+            after = set() if event.kind is EventKind.DELETE else {item.spec.host}
+            self._change_needs(item.id, before, after)
         elif isinstance(item, Certificate):
             self._names.add(item.spec.name)
             if item.spec.name == ROOT:
@@ -95,11 +92,23 @@ class CertificateKeeper:
             name = item.spec.name.lower()
             self._names.extend(each for each in self._users if each.startswith(SECRET) and name in each)
         elif isinstance(item, Router):
-            former = (old if isinstance(old, Router) else Router()).spec
-            if former.acme != item.spec.acme:
-                self._retried = {each.spec.name for each in view.all(Certificate) if each.spec.issuer == ACME}
-            if former != item.spec:
-                self._check_all(view)
+            self._observe_router(view, event, item)
+
+    def _observe_service(self, event: Event, service: Service) -> None:
+        old = event.old
+        if event.kind is EventKind.DELETE:
+            self._change_needs(service.id, names_needed_by(service), set())
+        elif not isinstance(old, Service):
+            self._change_needs(service.id, set(), names_needed_by(service))
+        elif old.spec.labels != service.spec.labels:
+            self._change_needs(service.id, names_needed_by(old), names_needed_by(service))
+
+    def _observe_router(self, view: View, event: Event, router: Router) -> None:
+        old = event.old if isinstance(event.old, Router) else Router()
+        if old.spec.acme != router.spec.acme:
+            self._retried = {each.spec.name for each in view.all(Certificate) if each.spec.issuer == ACME}
+        if old.spec != router.spec:
+            self._check_all(view)
 
     def _change_needs(self, service_id: str, before: set[str], after: set[str]) -> None:
         for name in before - after:

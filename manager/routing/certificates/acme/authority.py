@@ -245,16 +245,27 @@ class Authority:
 
     def _refusal(self, subject: str, error: messages.Error) -> Failure:
         code = str(error.typ).rpartition(":")[2]
-        is_temporary = self._status == 429 or self._status >= 500 or code in ("rateLimited", "badNonce")
-        detail = printable(shortened(" ".join(str(error.detail or error.title).split()), _LONGEST_DETAIL))
-        message = f"the authority refused {subject}: {detail.rstrip('.')}" + (f" ({code})" if error.code else "")
-        is_about_account = subject == "the account" and code == "unauthorized"
-        if advice := _ADVICE.get("externalAccountRequired" if is_about_account else code):
-            message += f". {advice}"
+        message = _refusal_message(subject, error, code)
         wait = self.retry_after or (3600 if code == "rateLimited" else 0)
         if self._status == 404 or code == "orderNotReady":
             return NotFoundYet(Cause.UNAVAILABLE, message, wait, code)
-        return Failure(Cause.UNAVAILABLE if is_temporary else Cause.REFUSED, message, wait, code)
+        is_temporary = self._status == 429 or self._status >= 500 or code in ("rateLimited", "badNonce")
+        cause = Cause.UNAVAILABLE if is_temporary else Cause.REFUSED
+        return Failure(cause, message, wait, code)
+
+
+def _refusal_message(subject: str, error: messages.Error, code: str) -> str:
+    one_line = " ".join(str(error.detail or error.title).split())
+    detail = printable(shortened(one_line, _LONGEST_DETAIL))
+    message = f"the authority refused {subject}: {detail.rstrip('.')}"
+    if error.code:
+        message += f" ({code})"
+    advice = _ADVICE.get(code)
+    if subject == "the account" and code == "unauthorized":
+        advice = _ADVICE["externalAccountRequired"]
+    if advice:
+        message += f". {advice}"
+    return message
 
 
 def _renewal_id(chain: bytes) -> str:

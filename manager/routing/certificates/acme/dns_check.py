@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import SplitResult, urljoin, urlsplit
 
 import aiohttp
 
@@ -51,7 +51,7 @@ async def check_addresses(
     unknown = [address for address in addresses if address not in settings.public_addresses]
     # Like the authority, this accepts any certificate after a redirect to HTTPS.
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True, ssl=False)) as session:
-        requests = (_probe(session, settings, name, address, port, thumbprint) for address in unknown)
+        requests = (_Prober(session, settings, thumbprint).run(name, address, port) for address in unknown)
         results = await asyncio.gather(*requests)
     check_responses(name, probes | dict(zip(unknown, results, strict=True)), nodes)
 
@@ -83,44 +83,71 @@ async def _lookups(settings: AcmeSettings) -> "Lookups":
     return Lookups(settings.resolvers)
 
 
-async def _probe(
-    session: aiohttp.ClientSession, settings: AcmeSettings, name: str, address: str, port: int, thumbprint: str
-) -> Probe:
-    token = secrets.token_urlsafe(32)
-    path, expected = f"{CHALLENGE_PATH}/{token}", f"{token}.{thumbprint}".encode()
-    result = Probe(Response.NONE)
+class _Prober:
+    """Requests a random challenge from one address, to learn whether a router of this cluster responds there."""
 
-    async def follow_redirects() -> bool:
-        nonlocal result
-        url, host, target = urlsplit(f"http://{name}:{port}{path}"), name, address
+    def __init__(self, session: aiohttp.ClientSession, settings: AcmeSettings, thumbprint: str) -> None:
+        self._session = session
+        self._settings = settings
+        self._token = secrets.token_urlsafe(32)
+        self._path = f"{CHALLENGE_PATH}/{self._token}"
+        self._expected = f"{self._token}.{thumbprint}".encode()
+        self._latest = Probe(Response.NONE)
+        """The latest response. It is the result if the requests after it fail or time out."""
+
+    async def run(self, name: str, address: str, port: int) -> Probe:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_TIMEOUT):
+                for attempt in range(_ATTEMPTS):
+                    await asyncio.sleep(_PAUSE if attempt else 0)
+                    try:
+                        if await self._reaches_router(name, address, port):
+                            return Probe(Response.ROUTER)
+                    except aiohttp.ClientConnectorError as error:
+                        if error.errno in (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
+                            return self._latest if self._latest.seen else Probe(Response.NO_ROUTE)
+                    except (aiohttp.ClientError, EOFError, ValueError, Failure):
+                        continue
+        return self._latest
+
+    async def _reaches_router(self, host: str, address: str, port: int) -> bool:
+        """Request the challenge and follow redirects. Return whether the last response is the expected one."""
+        url = urlsplit(f"http://{host}:{port}{self._path}")
         for hop in range(_MAX_REDIRECTS + 1):
-            direct = url._replace(netloc=f"{f'[{target}]' if ':' in target else target}:{url.port or ''}").geturl()
             sni = host if url.scheme == "https" else None
-            async with session.get(direct, headers={"Host": host}, server_hostname=sni, allow_redirects=False) as got:
-                status = f"{result.seen}, then status {got.status}" if hop else f"status {got.status}"
-                if got.status not in (301, 302, 303, 307, 308):
-                    result = Probe(Response.REDIRECT if hop else Response.OTHER, status)
-                    return got.status == 200 and await got.content.readexactly(len(expected)) == expected
-                url = urlsplit(urljoin(url.geturl(), got.headers.get("Location", "")))
-            # Without the token and the query, the message stays the same, and is stored only once.
-            location = url._replace(query="").geturl().replace(token, "TOKEN")
-            result = Probe(Response.REDIRECT, printable(shortened(f"{status} to {location}", 200)))
-            if url.path != path or not url.hostname:
+            request = self._session.get(
+                _with_address(url, address), headers={"Host": host}, server_hostname=sni, allow_redirects=False
+            )
+            async with request as response:
+                seen = f"status {response.status}"
+                if hop:
+                    seen = f"{self._latest.seen}, then {seen}"
+                if response.status not in (301, 302, 303, 307, 308):
+                    self._latest = Probe(Response.REDIRECT if hop else Response.OTHER, seen)
+                    return await self._is_expected(response)
+                location = response.headers.get("Location", "")
+                url = urlsplit(urljoin(url.geturl(), location))
+            self._note_redirect(seen, url)
+            if url.path != self._path or not url.hostname:
                 break  # a foreign server must not make the leader request other paths
             if url.hostname != host:
-                host, target = url.hostname, (await find_addresses(settings, url.hostname))[0]
+                host = url.hostname
+                addresses = await find_addresses(self._settings, host)
+                address = addresses[0]
         return False
 
-    with suppress(TimeoutError):
-        async with asyncio.timeout(_TIMEOUT):
-            for attempt in range(_ATTEMPTS):
-                await asyncio.sleep(_PAUSE if attempt else 0)
-                try:
-                    if await follow_redirects():
-                        return Probe(Response.ROUTER)
-                except aiohttp.ClientConnectorError as error:
-                    if error.errno in (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
-                        return result if result.seen else Probe(Response.NO_ROUTE)
-                except (aiohttp.ClientError, EOFError, ValueError, Failure):
-                    continue
-    return result
+    async def _is_expected(self, response: aiohttp.ClientResponse) -> bool:
+        if response.status != 200:
+            return False
+        return await response.content.readexactly(len(self._expected)) == self._expected
+
+    def _note_redirect(self, seen: str, url: SplitResult) -> None:
+        # Without the token and the query, the message stays the same, and is stored only once.
+        location = url._replace(query="").geturl().replace(self._token, "TOKEN")
+        self._latest = Probe(Response.REDIRECT, printable(shortened(f"{seen} to {location}", 200)))
+
+
+def _with_address(url: SplitResult, address: str) -> str:
+    """Return the URL with an IP address in place of its host name."""
+    host = f"[{address}]" if ":" in address else address
+    return url._replace(netloc=f"{host}:{url.port or ''}").geturl()

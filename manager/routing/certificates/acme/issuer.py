@@ -151,23 +151,40 @@ class AcmeIssuer:
         raise Failure(check.cause, f"{check.message}. Without this check, {refusal.message}")
 
     async def _order(self, certificate: Certificate, with_checks: bool) -> Issued:
-        name, settings = certificate.spec.name, router_of(self._store).spec.acme
-        if (missing := missing_setting(settings, name)) or (account := self.account()) is None:
+        """Continue the certificate's stored order, or place a new one, and return the result."""
+        name = certificate.spec.name
+        settings = router_of(self._store).spec.acme
+        missing = missing_setting(settings, name)
+        account = None if missing else self.account()
+        if account is None:
             raise Failure(Cause.SETTING, missing)
-        order, directory = certificate.order, directory_of(settings)
-        if order is not None and order.directory == directory:
-            authority = await account.connect()
+        directory = directory_of(settings)
+        order = certificate.order
+        if order is not None and order.directory != directory:
+            order = None
+        if order is None and with_checks:
+            authority = await self._prepare(account, name)
+            with_checks = False  # they have just passed
         else:
-            authority = await (self._prepare(account, name) if with_checks else account.connect())
-            replaced = certificate.chain if certificate.directory == directory else b""
-            url = await account.call(partial(authority.new_order, name, replaced))
-            order, with_checks = PendingOrder(url, key_pem(new_key()), directory), False
-            await self._store_order(certificate, order)
-            log.info("ordered a certificate", name=name, order=url)
+            authority = await account.connect()
+        if order is None:
+            order = await self._place_order(account, authority, certificate, directory)
         chain = await self._complete(account, authority, certificate, order, with_checks)
         _check_chain(chain, name, order.key)
         self._refusals.pop(certificate.id, None)
-        return Issued(chain, order.key, default_renewal(*validity_of(chain), self._clock.now()), order.directory)
+        renew_at = default_renewal(*validity_of(chain), self._clock.now())
+        return Issued(chain, order.key, renew_at, order.directory)
+
+    async def _place_order(
+        self, account: Account, authority: "Authority", certificate: Certificate, directory: str
+    ) -> PendingOrder:
+        name = certificate.spec.name
+        replaced = certificate.chain if certificate.directory == directory else b""
+        url = await account.call(partial(authority.new_order, name, replaced))
+        order = PendingOrder(url, key_pem(new_key()), directory)
+        await self._store_order(certificate, order)
+        log.info("ordered a certificate", name=name, order=url)
+        return order
 
     async def _prepare(self, account: Account, name: str) -> "Authority":
         """Return a connection to the authority once a validation can succeed. Raise Failure otherwise."""

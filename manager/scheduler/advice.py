@@ -137,18 +137,25 @@ def _unmet(constraint: Constraint, node: NodeInfo) -> Reason:
     if found is None:
         return unknown_keys.reason(constraint)
     value = f"{label_name(key)}={constraint.value}" if is_label(key) else constraint.value
-    requirement = f"but the constraint {'requires' if constraint.equal else 'excludes'} {value}"
+    verb = "requires" if constraint.equal else "excludes"
+    requirement = f"but the constraint {verb} {value}"
     if not is_label(key):
         return Remedy(f"{key} is {found.lower() or 'unknown'}, {requirement}", _promotion(constraint, node))
-    name, found = label_name(key), found or "not set"
-    if is_engine_label(key) and name == EXECUTOR_LABEL:
-        return f"has {'no' if node.is_native else 'a'} Docker Engine, {requirement}: see `pyswarm daemon --executor`"
-    if is_engine_label(key) and node.is_native:
-        return f"has no engine, and so no engine label {name}, {requirement}: use a label of the node"
+    name = label_name(key)
+    found = found or "not set"
     if is_engine_label(key):
-        return f"engine label {name} is {found}, {requirement}: change the label in the engine's daemon.json"
+        return _unmet_engine_label(node, name, found, requirement)
     change = f"--label-add {shlex.quote(value)}" if constraint.equal else f"--label-rm {name}"
     return Remedy(f"label {name} is {found}, {requirement}", f"pyswarm node update {change} {name_of(node)}")
+
+
+def _unmet_engine_label(node: NodeInfo, name: str, found: str, requirement: str) -> str:
+    if name == EXECUTOR_LABEL:
+        engine = "no Docker Engine" if node.is_native else "a Docker Engine"
+        return f"has {engine}, {requirement}: see `pyswarm daemon --executor`"
+    if node.is_native:
+        return f"has no engine, and so no engine label {name}, {requirement}: use a label of the node"
+    return f"engine label {name} is {found}, {requirement}: change the label in the engine's daemon.json"
 
 
 def _promotion(constraint: Constraint, node: NodeInfo) -> str:

@@ -22,6 +22,7 @@ from core.model import (
     Protocol,
     PublishMode,
     Resources,
+    RunOptions,
     Task,
     TaskSpec,
 )
@@ -162,42 +163,68 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
 
 def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
     spec = task.spec
-    level = max(level_needed(spec), *map(level_needed, task.ports)) if task.ports else level_needed(spec)
-    options = spec.container.run_options
     is_routed = needs_route_address(spec)
+    level = _level(task, is_routed)
     needs = engine_needs(spec, task.ports, task.log_driver)
-    if (
-        options is None
-        and not needs
-        and not (
-            spec.resources or spec.placement or spec.container.mounts or spec.log_driver or task.ports or spec.networks
-        )
-    ):
-        if is_routed:
-            return Requirements(
-                level=max(level, LEVEL_0_3), network_features=(OVERLAY, *features.get(INGRESS, ())), is_routed=True
-            )
-        return ANYTHING if level == FIRST else Requirements(level=level)
-    reserved = (spec.resources.reservations if spec.resources else None) or _NOTHING
+    if not needs and _is_plain(task):
+        return _of_plain_task(level, is_routed, features)
+    options = spec.container.run_options
+    reserved = _reservations(spec)
     placement = spec.placement or _ANYWHERE
-    platforms = (node_platform(options.platform),) if options and options.platform else placement.platforms
     return Requirements(
         nano_cpus=reserved.nano_cpus,
         memory_bytes=reserved.memory_bytes,
         generic=_generic(reserved) if reserved.generic else (),
         plugins=_plugins(spec) if spec.container.mounts or spec.log_driver else (),
         constraints=parse_constraints(placement.constraints),
-        platforms=tuple(map(normal_platform, platforms)),
+        platforms=_platforms(options, placement),
         host_ports=_host_ports(task) if task.ports else (),
         max_replicas=placement.max_replicas,
         service_id=task.service_id if placement.max_replicas else "",
         service_name=task.service_name if placement.max_replicas else "",
-        level=max(level, LEVEL_0_3) if is_routed else level,
+        level=level,
         engine_needs=needs,
         engine_features=needed_features(options) if options else (),
         network_features=_network_features(task, features, is_routed),
         is_routed=is_routed,
     )
+
+
+def _level(task: Task, is_routed: bool) -> int:
+    """Return the feature level that a node needs for the task's spec, ports and routes."""
+    level = level_needed(task.spec)
+    for port in task.ports:
+        level = max(level, level_needed(port))
+    if is_routed:
+        level = max(level, LEVEL_0_3)
+    return level
+
+
+def _is_plain(task: Task) -> bool:
+    """Return whether the task can take the fast path, because it has none of the parts that select nodes."""
+    spec = task.spec
+    if spec.container.run_options or spec.container.mounts:
+        return False
+    return not (spec.resources or spec.placement or spec.log_driver or task.ports or spec.networks)
+
+
+def _of_plain_task(level: int, is_routed: bool, features: FeaturesByNetwork) -> Requirements:
+    if is_routed:
+        return Requirements(level=level, network_features=(OVERLAY, *features.get(INGRESS, ())), is_routed=True)
+    return ANYTHING if level == FIRST else Requirements(level=level)
+
+
+def _reservations(spec: TaskSpec) -> Resources:
+    if spec.resources is None:
+        return _NOTHING
+    return spec.resources.reservations or _NOTHING
+
+
+def _platforms(options: RunOptions | None, placement: Placement) -> tuple[Platform, ...]:
+    platforms = placement.platforms
+    if options and options.platform:
+        platforms = (node_platform(options.platform),)
+    return tuple(map(normal_platform, platforms))
 
 
 def _network_features(task: Task, features: FeaturesByNetwork, is_routed: bool) -> tuple[str, ...]:

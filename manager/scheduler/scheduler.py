@@ -217,7 +217,8 @@ class Scheduler:
 
     def _schedule_bound(self, task_id: str, tx: Transaction, now: int) -> None:
         """Assign a task with bound volumes, paths or sidecars, or store why it waits. Pass others on to the queue."""
-        task, storage = tx.task(task_id), self._storage
+        task = tx.task(task_id)
+        storage = self._storage
         self._bound.waiting.pop(task_id, None)
         if task is None or storage is None or not _waits(task):
             return
@@ -228,14 +229,22 @@ class Scheduler:
             self._queue.add(task)
             return
         self._queue.discard(task)
-        if late := next((member for member in members if not _waits(member)), None):
-            reason = late.status.err and f"waits for its sidecar {late.service_name}: {late.status.err}"
-            _store_wait(tx, task, reason, now)
-            return
-        own = [self._queue.batch_for(member) for member in members]
-        batch, requirements = own[0], [each.requirements for each in own]
+        for member in members:
+            if not _waits(member):
+                reason = f"waits for its sidecar {member.service_name}: {member.status.err}"
+                _store_wait(tx, task, reason if member.status.err else "", now)
+                return
+        self._schedule_group(members, storage, tx, now)
+
+    def _schedule_group(self, members: Sequence[Task], storage: Storage, tx: Transaction, now: int) -> None:
+        """Assign the members, which are a task followed by its sidecars, to one node, or store why they wait."""
+        task = members[0]
+        batches = [self._queue.batch_for(member) for member in members]
+        requirements = [each.requirements for each in batches]
+        batch = batches[0]
         batch.requirements = joint_requirements(requirements)
-        destination = storage.locate(tx, members, task.node_id if task.main is not None else "", now)
+        node_of_main = task.node_id if task.main is not None else ""
+        destination = storage.locate(tx, members, node_of_main, now)
         if destination.among is not None:
             batch.requirements = batch.requirements._replace(path_nodes=destination.among)
         if task.main is not None:
@@ -245,11 +254,12 @@ class Scheduler:
         if isinstance(found, NodeInfo):
             for member, wanted in zip(members, requirements, strict=True):
                 claims = storage.claim(tx, member, found.node, now) if member in destination.claimants else ()
-                self._nodes.place(_assign(tx, member, found, wanted, now, claims), found, wanted)
+                assigned = _assign(tx, member, found, wanted, now, claims)
+                self._nodes.place(assigned, found, wanted)
                 if claims and self._bound.waiting:
                     self._bound.wake()  # waiting tasks may share a volume that has a new home
             return
-        self._bound.waiting[task_id] = None
+        self._bound.waiting[task.id] = None
         if len(members) > 1 and found.startswith(NO_SUITABLE_NODE):
             found += f"; {describe_group(members, batch.requirements)}"
         for member in members:

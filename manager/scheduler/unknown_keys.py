@@ -1,5 +1,6 @@
 """Warnings about valid settings that have no effect or that no node can satisfy."""
 
+from collections.abc import Iterator
 from difflib import get_close_matches
 
 from core.model import Placement, TaskSpec
@@ -16,21 +17,37 @@ _KEYS = ", ".join([*FIELDS, *(f"{kind}NAME" for kind in LABELS)])
 def warnings_on(spec: TaskSpec) -> list[str]:
     """Return warnings about settings in a valid spec that have no effect or that no node can satisfy."""
     placement = spec.placement or Placement()
+    return [*_unknown_constraints(placement), *_ignored_preferences(placement), *_named_resources(spec)]
+
+
+def _unknown_constraints(placement: Placement) -> Iterator[str]:
     unknown = [constraint for constraint in parse_constraints(placement.constraints) if not is_known(constraint.key)]
-    warnings = [f"{reason(constraint)}; no node matches it" for constraint in unknown[:_MAX_WARNINGS]]
-    if more := len(unknown[_MAX_WARNINGS:]):
-        warnings.append(f"{more} more {pluralize(more, 'constraint')} with an unknown key")
-    if ignored := [key for key in placement.preferences if not is_label(key)]:
-        keys = ", ".join([*ignored[:_MAX_WARNINGS], *(["..."] if len(ignored) > _MAX_WARNINGS else [])])
-        warnings.append(f"tasks are not spread over {keys}: use a node label, such as node.labels.zone")
-    reserved = spec.resources.reservations if spec.resources is not None else None
-    if named := [item for item in (reserved.generic if reserved is not None else ()) if item.id]:
-        kind, name = named[0].kind, named[0].id
-        warnings.append(
-            f"no node can satisfy {kind}={name}, because resources cannot be requested by name: request a number, such "
-            f"as {kind}=1"
+    for constraint in unknown[:_MAX_WARNINGS]:
+        yield f"{reason(constraint)}; no node matches it"
+    more = len(unknown) - _MAX_WARNINGS
+    if more > 0:
+        yield f"{more} more {pluralize(more, 'constraint')} with an unknown key"
+
+
+def _ignored_preferences(placement: Placement) -> Iterator[str]:
+    ignored = [key for key in placement.preferences if not is_label(key)]
+    if not ignored:
+        return
+    keys = ", ".join(ignored[:_MAX_WARNINGS])
+    if len(ignored) > _MAX_WARNINGS:
+        keys += ", ..."
+    yield f"tasks are not spread over {keys}: use a node label, such as node.labels.zone"
+
+
+def _named_resources(spec: TaskSpec) -> Iterator[str]:
+    if spec.resources is None or spec.resources.reservations is None:
+        return
+    named = next((item for item in spec.resources.reservations.generic if item.id), None)
+    if named is not None:
+        yield (
+            f"no node can satisfy {named.kind}={named.id}, because resources cannot be requested by name: request a "
+            f"number, such as {named.kind}=1"
         )
-    return warnings
 
 
 def reason(constraint: Constraint) -> str:

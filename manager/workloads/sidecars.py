@@ -108,22 +108,17 @@ class SidecarOrchestrator:
         A rolling update brings new and changed sidecars to the groups that have a node. Jobs have no such updates, so
         their groups get new sidecars at once, and changed ones at the next start of the sidecar.
         """
-        is_job, has_node = main.job_iteration is not None, main.status.state >= TaskState.ASSIGNED
+        is_job = main.job_iteration is not None
         if main.job_iteration is not None:
             service = replace(service, job_status=JobStatus(main.job_iteration))
-        task = next(filter(is_wanted, tasks), None)
-        if is_job and not has_node and task is not None and is_dirty(tx, task, service):
-            tx.delete(Task, task.id)
-            tasks, task = (), None
-        if not tasks and (is_job or not has_node):
-            new = new_task(service, main.slot, "", self._ids, now, TaskState.READY)
-            task = _create(tx, new, main, shares_of(service))
+        task = self._current_task(tx, service, main, tasks, now)
         if task is None or task.main is None:
             return None
         own = service if is_job else _with_spec_of(service, task)
         if is_dead(task):
-            if (time := _restart_time(tx, own, task, main, now)) > now:
-                return time
+            restart_at = _restart_time(tx, own, task, main, now)
+            if restart_at > now:
+                return restart_at
             is_allowed = may_replace(tx, own, task, now)
             want(tx, task, TaskState.SHUTDOWN)
             if not is_allowed:
@@ -132,10 +127,27 @@ class SidecarOrchestrator:
             task = _create(tx, successor(own, task, self._ids, now), main, shares)
         if task.desired_state is not TaskState.READY or _must_wait(service, main):
             return None
-        if (time := start_time(tx, own, task, now)) > now:
-            return time
+        start_at = start_time(tx, own, task, now)
+        if start_at > now:
+            return start_at
         want(tx, task, target_state_of(service))
         return None
+
+    def _current_task(
+        self, tx: Transaction, service: Service, main: Task, tasks: Sequence[Task], now: int
+    ) -> Task | None:
+        """Return the sidecar's wanted task. Create or replace it first, unless that is left to a rolling update."""
+        is_job = main.job_iteration is not None
+        has_node = main.status.state >= TaskState.ASSIGNED
+        task = next(filter(is_wanted, tasks), None)
+        needs_new_task = not tasks and (is_job or not has_node)
+        if is_job and not has_node and task is not None and is_dirty(tx, task, service):
+            tx.delete(Task, task.id)
+            needs_new_task = True
+        if not needs_new_task:
+            return task
+        new = new_task(service, main.slot, "", self._ids, now, TaskState.READY)
+        return _create(tx, new, main, shares_of(service))
 
 
 def _create(tx: Transaction, task: Task, main: Task, shares: tuple[str, ...]) -> Task:

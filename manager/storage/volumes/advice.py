@@ -1,6 +1,6 @@
 """Tells users why a volume cannot be used, and what they can do."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 
 from core.clock import SECOND
@@ -71,36 +71,61 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
 
 
 def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
-    name, ways = volume.spec.name, []
+    """Describe the ways to go on without the data on the volume's home. `flag` is appended to each command."""
+    ways = [
+        *_undo_move(view, volume, flag),
+        *_promote_standby(view, volume, flag, lost_at),
+        *_return_to_moved_copy(view, volume, flag, lost_at),
+        *_restore_backup(volume, flag, lost_at),
+        f"start with an empty volume with `pyswarm volume forget {volume.spec.name}{flag}`",
+    ]
+    text = ", or ".join(ways)
+    if volume.snapshots and backup_state(volume) is BackupState.UNREADABLE:
+        text += f". Its backup of {time_of(volume.snapshots[-1].at)} {where_backup_lies(view, volume)}"
+    return text
 
-    def loss(data_at: int) -> str:
-        return f" (the changes of {age_of(lost_at - data_at)} are lost)" if lost_at > data_at else ""
 
-    if not volume.is_installed and (source := view.node(volume.moved_from)) is not None:
-        ways.append(f"undo its last move with `pyswarm volume adopt {name} --node {hostname_of(source)}{flag}`")
-    if standbys := [item for item in standby_copies(view, name) if item[0].status.state is not NodeState.DOWN]:
-        node, copy = standbys[0]
-        ways.append(
-            f"promote the standby copy of {time_of(copy.at)} on {hostname_of(node)}{loss(copy.at)} with "
-            f"`pyswarm volume restore {name} --from standby{flag}`"
-        )
+def _undo_move(view: View, volume: Volume, flag: str) -> Iterator[str]:
+    source = view.node(volume.moved_from)
+    if source is not None and not volume.is_installed:
+        yield f"undo its last move with `pyswarm volume adopt {volume.spec.name} --node {hostname_of(source)}{flag}`"
+
+
+def _promote_standby(view: View, volume: Volume, flag: str, lost_at: int) -> Iterator[str]:
+    name = volume.spec.name
+    for node, copy in standby_copies(view, name):
+        if node.status.state is not NodeState.DOWN:
+            loss = _loss(copy.at, lost_at)
+            command = f"pyswarm volume restore {name} --from standby{flag}"
+            yield f"promote the standby copy of {time_of(copy.at)} on {hostname_of(node)}{loss} with `{command}`"
+            return
+
+
+def _return_to_moved_copy(view: View, volume: Volume, flag: str, lost_at: int) -> Iterator[str]:
+    name = volume.spec.name
     moved = [(node, copy) for node, copy in copies_of(view, name) if copy.expires_at and node.id != volume.node_id]
-    if moved:
-        node, copy = max(moved, key=lambda item: item[1].at)
-        ways.append(
-            f"return to the copy that a move left on {hostname_of(node)} at {time_of(copy.at)}{loss(copy.at)} with "
-            f"`pyswarm volume adopt {name} --node {hostname_of(node)} --copy {copy.id}{flag}`"
-        )
-    remark = ""
-    if volume.snapshots:
-        at, state = volume.snapshots[-1].at, backup_state(volume)
-        if state is BackupState.UNREADABLE:
-            remark = f". Its backup of {time_of(at)} {where_backup_lies(view, volume)}"
-        else:
-            doubt = ", which no other node has read yet," if state is BackupState.UNCHECKED else ""
-            restore = f"`pyswarm volume restore {name}{flag}`"
-            ways.append(f"restore the backup of {time_of(at)}{loss(at)}{doubt} with {restore}")
-    return ", or ".join([*ways, f"start with an empty volume with `pyswarm volume forget {name}{flag}`"]) + remark
+    if not moved:
+        return
+    node, copy = max(moved, key=lambda item: item[1].at)
+    loss = _loss(copy.at, lost_at)
+    command = f"pyswarm volume adopt {name} --node {hostname_of(node)} --copy {copy.id}{flag}"
+    yield f"return to the copy that a move left on {hostname_of(node)} at {time_of(copy.at)}{loss} with `{command}`"
+
+
+def _restore_backup(volume: Volume, flag: str, lost_at: int) -> Iterator[str]:
+    if not volume.snapshots:
+        return
+    state = backup_state(volume)
+    if state is BackupState.UNREADABLE:
+        return
+    at = volume.snapshots[-1].at
+    doubt = ", which no other node has read yet," if state is BackupState.UNCHECKED else ""
+    command = f"pyswarm volume restore {volume.spec.name}{flag}"
+    yield f"restore the backup of {time_of(at)}{_loss(at, lost_at)}{doubt} with `{command}`"
+
+
+def _loss(data_at: int, lost_at: int) -> str:
+    return f" (the changes of {age_of(lost_at - data_at)} are lost)" if lost_at > data_at else ""
 
 
 def where_backup_lies(view: View, volume: Volume) -> str:

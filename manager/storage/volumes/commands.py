@@ -269,35 +269,50 @@ def _backup(tx: Transaction, request: _Request) -> None:
 
 
 def _restore(tx: Transaction, request: _Request) -> None:
-    command, now = request.command, request.now
+    command = request.command
     source = tx.named(Volume, command.name)
     is_trial = command.new_name not in ("", command.name)
-    known = tx.named(Volume, command.new_name) if is_trial else None
-    if is_trial and (present(tx, command.new_name) or (known is not None and known.node_id)):
-        raise AlreadyExists(f"volume {command.new_name} exists already: choose another name, or remove it")
+    if is_trial:
+        _check_name_is_free(tx, command.new_name)
     wanted = lookup(tx, Node, command.node) if command.node else None
     if command.snapshot.lower() == STANDBY:
-        snapshot, target, wanted = STANDBY, "", _standby_node(tx, command.name, wanted, is_trial)
+        wanted = _standby_node(tx, command.name, wanted, is_trial)
+        snapshot = STANDBY
+        target = ""
     else:
         snapshot, target = _snapshot(tx, source, command)
     volume = _idle(tx, _stored_or_new(tx, command.new_name or command.name, request.new_id))
     _check_home_is_off(tx, volume, command)
     if wanted is None and volume.node_id and advice.obstacle_of(tx, volume) in ("", advice.LOST):
         wanted = tx.node(volume.node_id)
-    reader = source.backup_check.node_id if source is not None and not source.backup_check.failures else ""
-    node = transfers.choose_node(tx, [volume], RSYNC if snapshot == STANDBY else RESTIC, wanted, prefer=reader)
+    feature = RSYNC if snapshot == STANDBY else RESTIC
+    node = transfers.choose_node(tx, [volume], feature, wanted, prefer=_backup_reader(source))
     transfer = VolumeTransfer(
         id=request.new_id,
         to_node=node.id,
-        started_at=now,
-        step_at=now,
+        started_at=request.now,
+        step_at=request.now,
         snapshot=snapshot,
         target=target,
         of_volume=command.name,
         node_is_off=command.node_is_off,
     )
     # `has_data` keeps tasks from starting with an empty volume if the restore fails.
-    tx.update(replace(volume, transfer=transfer, has_data=volume.has_data or not volume.node_id, awaits_restore=False))
+    has_data = volume.has_data or not volume.node_id
+    tx.update(replace(volume, transfer=transfer, has_data=has_data, awaits_restore=False))
+
+
+def _check_name_is_free(view: View, name: str) -> None:
+    known = view.named(Volume, name)
+    if present(view, name) or (known is not None and known.node_id):
+        raise AlreadyExists(f"volume {name} exists already: choose another name, or remove it")
+
+
+def _backup_reader(volume: Volume | None) -> str:
+    """Return the id of the node that last checked the volume's backup; empty if there is none, or if it failed."""
+    if volume is None or volume.backup_check.failures:
+        return ""
+    return volume.backup_check.node_id
 
 
 def _standby_node(view: View, name: str, wanted: Node | None, is_trial: bool) -> Node:

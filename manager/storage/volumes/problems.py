@@ -1,6 +1,6 @@
 """Describes what needs attention about volumes, and what a change means for them. Each text has its remedy."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from core.model import (
 from core.settings.volumes import SHARING, Policy, own_labels, settings_of
 from core.units import format_size
 from manager.queries.bindings import (
+    Binding,
     bindings_of,
     can_bind,
     exclusive_volumes,
@@ -240,24 +241,48 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
 
 
 def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
-    name, volume = mounted.name, view.named(Volume, mounted.name)
-    if nodes := [node for node, _ in present(view, name) if _has_other_options(node, mounted)]:
-        yield _on_options(mounted, nodes)
-    overrides = volume.spec.labels if volume is not None else {}
+    name = mounted.name
+    volume = view.named(Volume, name)
+    conflicting = [node for node, _ in present(view, name) if _has_other_options(node, mounted)]
+    if conflicting:
+        yield _on_options(mounted, conflicting)
+    labels = _effective_labels(mounted, volume)
     for key, value in own_labels(mounted.labels).items():
-        if overrides.get(key, value) != value:
-            yield f"the label {key} of volume {name} has no effect: `pyswarm volume update` set it to {overrides[key]}"
-    labels = {**mounted.labels, **overrides}
-    settings, policy = settings_of(labels), policy_of(view, labels)
+        if labels[key] != value:
+            yield f"the label {key} of volume {name} has no effect: `pyswarm volume update` set it to {labels[key]}"
+    settings = settings_of(labels)
     if settings.backup is not None and (reason := why_no_target(view, settings.backup.target)):
         yield f"volume {name} gets no backups: {reason}"
-    is_plain = mounted.options == "" and not any(local.options for _, local in present(view, name))
-    last_slot = max(size_of(view, service), 1) if can_bind(view, service) else 0
-    if any(item.mounted.name == name for item in bindings_of(view, service, 1 if mounted.is_per_slot else last_slot)):
+    if mounted.is_read_only or _is_bound(view, service, mounted):
         return
-    if volume is None and not mounted.is_read_only and (settings.backup or settings.standby):
+    if volume is None and (settings.backup or settings.standby):
         yield f"volume {name} gets no backups and no standby copy, because it is not bound to one node"
-    if not is_plain or not last_slot or policy is Policy.ANY or mounted.is_read_only:
+    if can_bind(view, service) and policy_of(view, labels) is not Policy.ANY:
+        yield from _why_unbound(view, service, mounted)
+
+
+def _effective_labels(mounted: Mounted, volume: Volume | None) -> Mapping[str, str]:
+    """Return the mount's labels, overridden by those of `volume update`."""
+    if volume is None:
+        return mounted.labels
+    return {**mounted.labels, **volume.spec.labels}
+
+
+def _is_bound(view: View, service: Service, mounted: Mounted) -> bool:
+    if mounted.is_per_slot:
+        slot = 1
+    elif can_bind(view, service):
+        slot = max(size_of(view, service), 1)  # the last slot
+    else:
+        return False
+    return any(binding.mounted.name == mounted.name for binding in bindings_of(view, service, slot))
+
+
+def _why_unbound(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
+    """Yield which setting of the service keeps a volume without driver options from being bound."""
+    name = mounted.name
+    is_plain = mounted.options == "" and not any(local.options for _, local in present(view, name))
+    if not is_plain:
         return
     if size_of(view, service) > 1 and not mounted.is_per_slot:
         yield (
@@ -275,24 +300,32 @@ def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
 def plan_of(view: View, spec: ServiceSpec) -> list[str]:
     """Describe where the bound volumes of a service with this spec are."""
     service = _as_service(view, spec)
-    found: dict[str, str] = {}
-    for slot in range(1, min(size_of(view, service), _MOST) + 1) if can_bind(view, service) else ():
-        for binding in bindings_of(view, service, slot):
-            name, volume = binding.mounted.name, binding.volume
-            policy = policy_of(view, {**binding.mounted.labels, **(volume.spec.labels if volume else {})})
-            if volume is not None and volume.node_id:
-                obstacle = advice.obstacle_of(view, volume)
-                place = f"is on {volume.hostname}" + (f", which {obstacle}" if obstacle else "")
-            elif volume is None and (search := homes.search(view, service, binding)).home is not None:
-                place = f"exists on {hostname_of(search.home)}, and stays there"
-            elif volume is None and search.others:
-                found[name] = advice.on_several_copies(name, search.others)
-                continue
-            else:
-                start = "with the project's files" if CONTENT_LABEL in binding.mounted.labels else "empty"
-                place = f"starts {start}, and stays on the node of its first task"
-            found[name] = f"volume {name} {place} (placement {policy})"
-    return [*found.values(), *_dropped(view, service)]
+    by_name: dict[str, str] = {}
+    if can_bind(view, service):
+        last_slot = min(size_of(view, service), _MOST)
+        for slot in range(1, last_slot + 1):
+            for binding in bindings_of(view, service, slot):
+                by_name[binding.mounted.name] = _plan_of_binding(view, service, binding)
+    return [*by_name.values(), *_dropped(view, service)]
+
+
+def _plan_of_binding(view: View, service: Service, binding: Binding) -> str:
+    mounted = binding.mounted
+    volume = binding.volume
+    start = "with the project's files" if CONTENT_LABEL in mounted.labels else "empty"
+    place = f"starts {start}, and stays on the node of its first task"
+    if volume is None:
+        search = homes.search(view, service, binding)
+        if search.home is not None:
+            place = f"exists on {hostname_of(search.home)}, and stays there"
+        elif search.others:
+            return advice.on_several_copies(mounted.name, search.others)
+    elif volume.node_id:
+        place = f"is on {volume.hostname}"
+        if obstacle := advice.obstacle_of(view, volume):
+            place += f", which {obstacle}"
+    policy = policy_of(view, _effective_labels(mounted, volume))
+    return f"volume {mounted.name} {place} (placement {policy})"
 
 
 def _dropped(view: View, service: Service) -> Iterator[str]:

@@ -160,19 +160,30 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
 
 def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
     """Return the node for the next standby copy. Raises PyswarmError with the reason if there is none."""
-    name, home, last = volume.spec.name, view.node(volume.node_id), view.node(volume.standby.place)
+    name = volume.spec.name
+    home = view.node(volume.node_id)
     if home is not None and (lacks := missing_feature(home, RSYNC)):
         raise FailedPrecondition(f"{volume.hostname} cannot send it: {lacks}")
     if volume.left is not None and volume.left.reason != OTHER_COPY and advice.standby_copies(view, name):
         raise FailedPrecondition("the volume has started without its data, so the copy of that data is not replaced")
-    node = lookup(view, Node, plan.node) if plan.node else last if is_usable(last) and last is not home else None
+    wanted = lookup(view, Node, plan.node) if plan.node else None
+    node = wanted or _last_standby_node(view, volume)
     if node is None or not is_open_to(view, name, node):
-        return choose_node(view, [volume], RSYNC, node if plan.node else None, exclude=volume.node_id)
+        return choose_node(view, [volume], RSYNC, wanted, exclude=volume.node_id)
     if node is home:
         raise FailedPrecondition(f"the standby node {plan.node} is the volume's home: choose another node")
-    if lacks := "it is down or drained" if must_leave(node) else missing_feature(node, RSYNC):
-        raise FailedPrecondition(f"{hostname_of(node)} cannot receive it: {lacks}")
+    obstacle = "it is down or drained" if must_leave(node) else missing_feature(node, RSYNC)
+    if obstacle:
+        raise FailedPrecondition(f"{hostname_of(node)} cannot receive it: {obstacle}")
     return node
+
+
+def _last_standby_node(view: View, volume: Volume) -> Node | None:
+    """Return the node of the last standby copy, unless it is unusable or has become the home."""
+    node = view.node(volume.standby.place)
+    if is_usable(node) and volume.standby.place != volume.node_id:
+        return node
+    return None
 
 
 def started(runs: VolumeRuns, run_id: str, now: int) -> VolumeRuns:

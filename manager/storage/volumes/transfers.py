@@ -179,19 +179,30 @@ def _load(view: View, node: Node) -> tuple[int, str]:
 
 
 def why_unsuitable(view: View, volumes: Sequence[Volume], node: Node, feature: str) -> str:
+    """Return the first reason why the node cannot receive these volumes; empty if it can."""
+    if node.status.state is not NodeState.READY:
+        return "it is not ready"
     if not is_usable(node):
-        is_ready = node.status.state is NodeState.READY
-        return f"its availability is {node.spec.availability.name.lower()}" if is_ready else "it is not ready"
+        return f"its availability is {node.spec.availability.name.lower()}"
     if lacks := missing_feature(node, feature):
         return lacks
     for volume in volumes:
-        if not is_open_to(view, volume.spec.name, node):
-            return "it is outside the team's constraints"
-        if reason := next(other_users(view, volume, node), ""):
+        if reason := _why_unsuitable_for(view, volume, node):
             return reason
-        for service in users_of(view, volume.spec.name) if node.id != volume.node_id else ():
-            if objections := objections_on(view, example_task(service), node):
-                return f"it cannot run {service.spec.name}: {objections[0].reasons[0]}"
+    return ""
+
+
+def _why_unsuitable_for(view: View, volume: Volume, node: Node) -> str:
+    if not is_open_to(view, volume.spec.name, node):
+        return "it is outside the team's constraints"
+    if reason := next(other_users(view, volume, node), ""):
+        return reason
+    if node.id == volume.node_id:
+        return ""
+    for service in users_of(view, volume.spec.name):
+        objections = objections_on(view, example_task(service), node)
+        if objections:
+            return f"it cannot run {service.spec.name}: {objections[0].reasons[0]}"
     return ""
 
 

@@ -50,14 +50,29 @@ def autoscale_warnings(spec: ServiceSpec, before: Service | None, after: Service
 
 def _obstacle(spec: ServiceSpec, settings: Autoscale) -> str:
     if spec.mode is not ServiceMode.REPLICATED:
-        return f"it is {'a job' if spec.mode.is_job else 'global'}: use a replicated service"
+        mode = "a job" if spec.mode.is_job else "global"
+        return f"it is {mode}: use a replicated service"
     if SIDECAR_OF in spec.labels:
         return "a sidecar has as many tasks as its main service: autoscale the main service"
-    has_canary = settings_of(spec).canary is not None
-    if settings.maximum > (most := canary_checks.MAX_REPLICAS if has_canary else MAX_REPLICAS):
-        return f"a service {'with a canary ' if has_canary else ''}can have at most {most} replicas: lower the maximum"
-    if settings.maximum > 1 and (address := next(filter(None, (item.address for item in spec.task.networks)), "")):
-        return f"two tasks cannot share the fixed address {address}: remove the address"
+    return _obstacle_to_maximum(spec, settings.maximum) or _obstacle_to_targets(spec, settings)
+
+
+def _obstacle_to_maximum(spec: ServiceSpec, maximum: int) -> str:
+    if settings_of(spec).canary is None:
+        subject = "a service"
+        most = MAX_REPLICAS
+    else:
+        subject = "a service with a canary"
+        most = canary_checks.MAX_REPLICAS
+    if maximum > most:
+        return f"{subject} can have at most {most} replicas: lower the maximum"
+    addresses = [network.address for network in spec.task.networks if network.address]
+    if maximum > 1 and addresses:
+        return f"two tasks cannot share the fixed address {addresses[0]}: remove the address"
+    return ""
+
+
+def _obstacle_to_targets(spec: ServiceSpec, settings: Autoscale) -> str:
     if Metric.REQUESTS in settings.targets and not route_fields(spec.labels):
         return f"only routes count requests: add a route, or replace {Metric.REQUESTS.label} by another target"
     for load in idle_loads(settings, spec):

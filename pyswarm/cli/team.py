@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from itertools import chain
-from typing import cast
+from typing import Literal, NamedTuple, cast
 
 import click
 
@@ -16,31 +16,62 @@ from pyswarm.cli.parsing import options
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.texts.teams import amount_of
 from pyswarm.common import api
 
 TEAMS = ApiPath[list[api.Team]]("/pyswarm/teams")
 _Given = tuple[list[str], ...] | int | None
 """The value of a flag."""
-_LISTS = {
-    "stacks": ("Stacks", "Its stacks, like shop,shop-pr-* (default: the team's name)"),
-    "domains": ("Domains", "Host names for its routes, like shop.example.com,*.shop.example.com"),
-    "ports": ("Ports", "Ports that it may publish, like 8000-8099"),
-    "constraint": ("Constraints", "Constraint for its tasks and volumes, like node.role==worker"),
-    "allow": ("Allow", "Exception from the policy, like backup:offsite or network:proxy"),
-}
-_NUMBERS = {
-    "max-tasks": ("Quota", "Tasks", options.COUNT, "Quota of tasks"),
-    "max-cpus": ("Quota", "NanoCPUs", options.CPUS, "Quota for the CPU limits of all tasks"),
-    "max-memory": ("Quota", "MemoryBytes", options.SIZE, "Quota for the memory limits of all tasks"),
-    "max-images": ("Quota", "ImageBytes", options.SIZE, "Quota for the size of its stored images"),
-    "max-objects": ("Quota", "Objects", options.COUNT, "Quota of services, networks, secrets and configs"),
-    "default-cpus": ("Limits", "NanoCPUs", options.CPUS, "CPU limit of tasks without one (with a quota: up to 1)"),
-    "default-memory": ("Limits", "MemoryBytes", options.SIZE, "The same for memory (with a quota: up to 512M)"),
-    "default-pids": ("Limits", "Pids", options.COUNT, "The same for the number of processes"),
-    "default-log-size": ("Limits", "LogBytes", options.SIZE, "The same for the size of logs"),
-}
-_DEFAULTS = {"NanoCPUs": (10**7, 10**9), "MemoryBytes": (6 << 20, 512 << 20)}
-"""The range of the default limit that comes with a quota. Within it, the quota suffices for 16 tasks."""
+
+
+class _ListFlag(NamedTuple):
+    name: str
+    key: Literal["Stacks", "Domains", "Ports", "Constraints", "Allow"]
+    help: str
+
+
+class _NumberFlag(NamedTuple):
+    name: str
+    section: Literal["Quota", "Limits"]
+    key: str
+    type: "click.ParamType[int]"
+    help: str
+
+
+class _Range(NamedTuple):
+    lowest: int
+    highest: int
+
+    def clamp(self, value: int) -> int:
+        return min(max(value, self.lowest), self.highest)
+
+
+_LISTS = (
+    _ListFlag("stacks", "Stacks", "Its stacks, like shop,shop-pr-* (default: the team's name)"),
+    _ListFlag("domains", "Domains", "Host names for its routes, like shop.example.com,*.shop.example.com"),
+    _ListFlag("ports", "Ports", "Ports that it may publish, like 8000-8099"),
+    _ListFlag("constraint", "Constraints", "Constraint for its tasks and volumes, like node.role==worker"),
+    _ListFlag("allow", "Allow", "Exception from the policy, like backup:offsite or network:proxy"),
+)
+_NUMBERS = (
+    _NumberFlag("max-tasks", "Quota", "Tasks", options.COUNT, "Quota of tasks"),
+    _NumberFlag("max-cpus", "Quota", "NanoCPUs", options.CPUS, "Quota for the CPU limits of all tasks"),
+    _NumberFlag("max-memory", "Quota", "MemoryBytes", options.SIZE, "Quota for the memory limits of all tasks"),
+    _NumberFlag("max-images", "Quota", "ImageBytes", options.SIZE, "Quota for the size of its stored images"),
+    _NumberFlag("max-objects", "Quota", "Objects", options.COUNT, "Quota of services, networks, secrets and configs"),
+    _NumberFlag(
+        "default-cpus", "Limits", "NanoCPUs", options.CPUS, "CPU limit of tasks without one (with a quota: up to 1)"
+    ),
+    _NumberFlag(
+        "default-memory", "Limits", "MemoryBytes", options.SIZE, "The same for memory (with a quota: up to 512M)"
+    ),
+    _NumberFlag("default-pids", "Limits", "Pids", options.COUNT, "The same for the number of processes"),
+    _NumberFlag("default-log-size", "Limits", "LogBytes", options.SIZE, "The same for the size of logs"),
+)
+_DEFAULT_LIMITS = {"NanoCPUs": _Range(10**7, 10**9), "MemoryBytes": _Range(6 << 20, 512 << 20)}
+"""The range of the default limit that comes with a quota."""
+_TASKS_PER_QUOTA = 16
+"""Within that range, the quota suffices for this many tasks."""
 _GIVE_ROOT = ("bind:", "device:", "cap:", "label:pyswarm.", "label:io.pyswarm.", "label:*", "network:host")
 _LISTING = Listing(
     {"Name": "NAME", "Stacks": "STACKS", **{item.key: item.noun.upper() for item in RESOURCES}, "Volumes": "VOLUMES"},
@@ -64,13 +95,16 @@ _names_argument = click.argument("names", metavar="TEAM [TEAM...]", nargs=-1, re
 
 
 def _add_flags(target: click.Command, is_update: bool) -> None:
-    for flag, (_, text) in _LISTS.items():
-        helps = {flag: f"{text}.", f"{flag}-rm": f"Undo --{flag}."} if is_update else {flag: f"{text}."}
-        target.params += (
-            click.Option([f"--{key}"], type=options.LIST, multiple=True, help=helps[key]) for key in helps
-        )
-    for flag, (_, _, kind, text) in _NUMBERS.items():
-        target.params.append(click.Option([f"--{flag}"], type=kind, help=f"{text}; 0 for none."))
+    for flag in _LISTS:
+        target.params.append(_list_option(flag.name, f"{flag.help}."))
+        if is_update:
+            target.params.append(_list_option(f"{flag.name}-rm", f"Undo --{flag.name}."))
+    for number in _NUMBERS:
+        target.params.append(click.Option([f"--{number.name}"], type=number.type, help=f"{number.help}; 0 for none."))
+
+
+def _list_option(name: str, text: str) -> click.Option:
+    return click.Option([f"--{name}"], type=options.LIST, multiple=True, help=text)
 
 
 @command("create", "Create a team. It takes over the objects of its stacks, if they keep its policy.")
@@ -78,9 +112,10 @@ def _add_flags(target: click.Command, is_update: bool) -> None:
 @click.pass_obj
 def create(client: Client, /, name: str, **given: _Given) -> None:
     client.require_level(LEVEL_0_4, "teams")
-    spec = _changed(cast("api.TeamSpec", {"Name": name, "Quota": {}, "Limits": {}}), given)
+    empty = cast("api.TeamSpec", {"Name": name, "Quota": {}, "Limits": {}})
+    spec = _changed(empty, given)
     client.post(f"{TEAMS}/create", spec)
-    _report(client, spec, {}, [])
+    _report(client, spec, objects={}, allowed=[])
     if not spec["Constraints"]:
         advice = f"pyswarm team update {name} --constraint node.role==worker"
         print_text(f"Its tasks may run on managers. If the cluster has workers, run `{advice}`.", err=True)
@@ -103,21 +138,40 @@ _add_flags(update, is_update=True)
 def _changed(former: api.TeamSpec, given: Mapping[str, _Given]) -> api.TeamSpec:
     """Return a team's spec with the changes of the flags."""
     spec = deepcopy(former)
-    lists, numbers = cast("dict[str, list[str]]", spec), cast("dict[str, dict[str, int]]", spec)
-    items = {name: list(chain(*value)) for name, value in given.items() if isinstance(value, tuple)}
-    for flag, (key, _) in _LISTS.items():
-        old, removed = lists.get(key, []), items.get(f"{flag}_rm", [])
-        if unknown := set(removed) - set(old):
-            raise click.ClickException(f"--{flag}-rm: the team has no {min(unknown)}: see `pyswarm team inspect`")
-        lists[key] = list(dict.fromkeys([*(item for item in old if item not in removed), *items[flag]]))
+    for flag in _LISTS:
+        spec[flag.key] = _changed_list(spec.get(flag.key, []), flag, given)
     if former.get("Stacks") and not spec["Stacks"]:
         raise click.ClickException("a team needs a stack: add another one with --stacks, or remove the team")
-    for flag, (part, key, _, _) in _NUMBERS.items():  # quotas come first, so a stated default replaces this one
-        if isinstance(value := given[flag.replace("-", "_")], int):
-            numbers[part][key] = value
-            if value and part == "Quota" and key in _DEFAULTS and not numbers["Limits"].get(key):
-                numbers["Limits"][key] = min(max(value // 16, _DEFAULTS[key][0]), _DEFAULTS[key][1])
+    for number in _NUMBERS:  # quotas come first, so a stated default limit replaces the one that a quota sets
+        value = given[number.name.replace("-", "_")]
+        if isinstance(value, int):
+            _set_number(spec, number, value)
     return spec
+
+
+def _changed_list(old: list[str], flag: _ListFlag, given: Mapping[str, _Given]) -> list[str]:
+    added = _items_of(given[flag.name])
+    removed = _items_of(given.get(f"{flag.name}_rm"))
+    unknown = set(removed) - set(old)
+    if unknown:
+        raise click.ClickException(f"--{flag.name}-rm: the team has no {min(unknown)}: see `pyswarm team inspect`")
+    kept = [item for item in old if item not in removed]
+    return list(dict.fromkeys(kept + added))
+
+
+def _items_of(value: _Given) -> list[str]:
+    """Return the items of all uses of a list's flag."""
+    return list(chain.from_iterable(value)) if isinstance(value, tuple) else []
+
+
+def _set_number(spec: api.TeamSpec, flag: _NumberFlag, value: int) -> None:
+    """Set a quota or a default limit. A quota of CPUs or memory also sets the default limit, if there is none."""
+    section = cast("dict[str, int]", spec[flag.section])
+    section[flag.key] = value
+    limits = cast("dict[str, int]", spec["Limits"])
+    needs_limit = value and flag.section == "Quota" and flag.key in _DEFAULT_LIMITS
+    if needs_limit and not limits.get(flag.key):
+        limits[flag.key] = _DEFAULT_LIMITS[flag.key].clamp(value // _TASKS_PER_QUOTA)
 
 
 def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]], allowed: list[str]) -> None:
@@ -125,7 +179,8 @@ def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]]
     found = _details(client, spec["Name"])
     print_text(spec["Name"])
     for noun, names in found["Objects"].items():
-        if new := [name for name in names if name not in objects.get(noun, ())]:
+        new = [name for name in names if name not in objects.get(noun, ())]
+        if new:
             print_text(f"It takes over the {noun}s {', '.join(new)}.", err=True)
     if any(found["Spec"]["Limits"].values()):
         print_text(f"New tasks without limits get: {_limits(found['Spec']['Limits'])}.", err=True)
@@ -137,22 +192,25 @@ def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]]
 def _details(client: Client, name: str) -> api.TeamDetails:
     client.require_level(LEVEL_0_4, "teams")
     usage = client.get(ApiPath[api.TeamUsage](f"{path_to(TEAMS, name)}/usage"))
-    return {**client.get(ApiPath[api.Team](path_to(TEAMS, name))), **usage}
+    stored = client.get(ApiPath[api.Team](path_to(TEAMS, name)))
+    return {**stored, **usage}
 
 
 def _limits(limits: api.TaskLimits) -> str:
-    shown = {
-        f"{limits['NanoCPUs'] / 1e9:g} CPUs": limits["NanoCPUs"],
-        f"{format_size(limits['MemoryBytes'])} of memory": limits["MemoryBytes"],
-        f"{limits['Pids']} processes": limits["Pids"],
-        f"{format_size(limits['LogBytes'])} of logs": limits["LogBytes"],
-    }
-    return ", ".join(filter(shown.get, shown)) or "none"
+    texts = []
+    if limits["NanoCPUs"]:
+        texts.append(f"{limits['NanoCPUs'] / 1e9:g} CPUs")
+    if limits["MemoryBytes"]:
+        texts.append(f"{format_size(limits['MemoryBytes'])} of memory")
+    if limits["Pids"]:
+        texts.append(f"{limits['Pids']} processes")
+    if limits["LogBytes"]:
+        texts.append(f"{format_size(limits['LogBytes'])} of logs")
+    return ", ".join(texts) or "none"
 
 
 def _row(found: api.TeamDetails) -> Row:
-    used, quota = (cast("dict[str, int]", item) for item in (found["Usage"], found["Spec"]["Quota"]))
-    amounts = {key: show(used[key]) + (f" / {show(quota[key])}" if quota[key] else "") for _, key, _, show in RESOURCES}
+    amounts = {item.key: amount_of(item, found["Usage"], found["Spec"]["Quota"]).text for item in RESOURCES}
     stacks = ",".join(found["Spec"]["Stacks"])
     return Row(Name=found["Spec"]["Name"], Stacks=stacks, **amounts, Volumes=format_size(found["VolumeBytes"]))
 
@@ -162,8 +220,10 @@ def _row(found: api.TeamDetails) -> Row:
 @click.pass_obj
 def list_teams(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
     client.require_level(LEVEL_0_4, "teams")
-    names = sorted(item["Spec"]["Name"] for item in client.get(TEAMS, {"filters": options.filters_of(filters)}))
-    print_listing(_LISTING, [_row(_details(client, name)) for name in names], template, quiet)
+    teams = client.get(TEAMS, {"filters": options.filters_of(filters)})
+    names = sorted(item["Spec"]["Name"] for item in teams)
+    rows = [_row(_details(client, name)) for name in names]
+    print_listing(_LISTING, rows, template, quiet)
 
 
 @command("inspect", "Show the settings, usage and objects of one or more teams.")
@@ -176,15 +236,21 @@ def inspect(client: Client, names: tuple[str, ...], template: str, pretty: bool)
 
 
 def _pretty(found: api.TeamDetails) -> Iterator[str]:
-    spec, lists, row = found["Spec"], cast("dict[str, list[str]]", found["Spec"]), _row(found)
+    spec = found["Spec"]
+    row = _row(found)
     yield f"Name: {spec['Name']}"
-    yield from (f"{key}: {', '.join(lists[key]) or 'none'}" for key, _ in _LISTS.values())
+    for flag in _LISTS:
+        yield f"{flag.key}: {', '.join(spec[flag.key]) or 'none'}"
     yield f"Default limits: {_limits(spec['Limits'])}"
     yield "Usage / quota:"
-    yield from (f" {item.noun}: {row[item.key]}" for item in RESOURCES)
+    for resource in RESOURCES:
+        yield f" {resource.noun}: {row[resource.key]}"
     yield f" volumes: {row['Volumes']}"
-    yield from (f"{noun.title()}s: {', '.join(names)}" for noun, names in found["Objects"].items() if names)
-    yield from (f"Violation: {text}" for text in found["Violations"])
+    for noun, names in found["Objects"].items():
+        if names:
+            yield f"{noun.title()}s: {', '.join(names)}"
+    for text in found["Violations"]:
+        yield f"Violation: {text}"
 
 
 @command("rm", "Remove one or more teams. Their stacks run on, and then belong to the admins.")

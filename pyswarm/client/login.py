@@ -14,11 +14,15 @@ from pyswarm.client.gateway.stored import store_login
 from pyswarm.common import api
 from pyswarm.common.gateway import INVITATION, parse_link
 
+_MAX_CONTEXT_NAME = 128
+
 
 def log_in(text: str, name: str | None) -> tuple[Context, api.Login]:
     """Log in with the link in `text`, and return the new context. Its default `name` is the gateway's host name."""
-    contexts, dialer = Contexts(), Dialer(parse_link(text))
-    context = Context(checked_name(name or dialer.link.host[:128]), (str(dialer.link),))
+    contexts = Contexts()
+    dialer = Dialer(parse_link(text))
+    name = checked_name(name or dialer.link.host[:_MAX_CONTEXT_NAME])
+    context = Context(name, hosts=(str(dialer.link),))
     file = contexts.login_file(context.name)
     with suppress(NotFound):
         if contexts.get(context.name).hosts != context.hosts:
@@ -34,6 +38,7 @@ def log_in(text: str, name: str | None) -> tuple[Context, api.Login]:
 
 
 async def _exchange(dialer: Dialer) -> api.Login:
+    """Log in with the link's invitation or token. If it has neither, use the ID token of a CI job."""
     link = dialer.link
     if link.secret.startswith(INVITATION):
         return await dialer.get_token("invitation", {"Invitation": link.secret, "Device": _device()})
@@ -41,7 +46,8 @@ async def _exchange(dialer: Dialer) -> api.Login:
         (_, writer), result = await dialer.log_in()
         writer.close()
         return result
-    if (token := id_token(str(link))) is None:
+    token = id_token(audience=str(link))
+    if token is None:
         raise Unauthenticated(
             f"this link has no invitation: ask an admin for one, or get one from the dashboard at {link}. A job on "
             f"GitHub needs the permission `id-token: write`, and one on GitLab {ID_TOKEN_VARIABLE} in `id_tokens`"

@@ -20,8 +20,10 @@ PROTOCOL = "pyswarm"
 """The header `Upgrade` of a client's connection."""
 ADDRESS_HEADER = "Pyswarm-Client-Address"
 """The gateway sets it in the requests with which clients log in."""
-INVITATION, TOKEN = "psi_", "pst_"
-"""The beginnings of secrets."""
+INVITATION = "psi_"
+"""The prefix of an invitation."""
+TOKEN = "pst_"  # noqa: S105 - only a prefix
+"""The prefix of a token."""
 SECRET = re.compile(r"ps[it]_[0-9a-f]{64}")
 _ADDRESS = r"(?![^,]*[0-9a-f]{48})[0-9A-Za-z.:-]{1,253}"
 """Excludes long runs of hex digits: such a run is a damaged secret, which must reach no DNS server or error."""
@@ -29,12 +31,21 @@ _LINK = re.compile(
     r"https://(?P<host>[a-z0-9.-]{1,253}):(?P<port>[1-9][0-9]{0,4})/#(?P<root>[0-9a-f]{64})"
     rf"(?P<addresses>(?:,{_ADDRESS}){{0,32}})(?:,(?P<secret>{SECRET.pattern}))?"
 )
-_RESPONSE = re.compile(rb"HTTP/1\.1 (\d{3})(?:.*\r\ncontent-length: *(\d{1,6})\r\n)?", re.IGNORECASE | re.DOTALL)
+_RESPONSE = re.compile(
+    rb"HTTP/1\.1 (?P<status>\d{3})(?:.*\r\ncontent-length: *(?P<length>\d{1,6})\r\n)?", re.IGNORECASE | re.DOTALL
+)
 _MAX_FRAME = 1 << 18
 _HEAD = 4
+"""A frame begins with its length, in this many bytes."""
 _CLOSE = b"\xff" * _HEAD
 """Like any length above the maximum, it makes the other side close the connection."""
 _CLOSE_SECONDS = 30.0
+_KEEPALIVE_OPTIONS = {
+    "TCP_KEEPIDLE": 10,
+    "TCP_KEEPALIVE": 10,  # the name of TCP_KEEPIDLE on macOS
+    "TCP_KEEPINTVL": 5,
+    "TCP_KEEPCNT": 3,
+}
 
 
 @dataclass(frozen=True)
@@ -55,12 +66,14 @@ class Link:
 
     @property
     def text(self) -> str:
-        return f"{self}/#" + ",".join(filter(None, (self.root, *self.addresses, self.secret)))
+        parts = [part for part in (self.root, *self.addresses, self.secret) if part]
+        return f"{self}/#{','.join(parts)}"
 
 
 def parse_link(text: str) -> Link:
     """Return the link in `text`, in which a mail may have broken lines. The error does not quote the text."""
-    found = _LINK.fullmatch("".join(text.split()).strip("<>\"'"))
+    unbroken = "".join(text.split())
+    found = _LINK.fullmatch(unbroken.strip("<>\"'"))
     if found is None or int(found["port"]) > 65535:
         raise InvalidArgument("this is not a link to a gateway: copy all of it, from `https://` to the end of the line")
     addresses = tuple(found["addresses"].split(",")[1:])
@@ -75,37 +88,47 @@ def digest_of(certificate: str) -> str:
 def keep_alive(connection: socket.socket) -> None:
     """Let the kernel end an idle TCP connection within half a minute after the other machine is lost."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (("TCP_KEEPIDLE", 10), ("TCP_KEEPALIVE", 10), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
-        if hasattr(socket, name):  # macOS has the second name for the first
+    for name, value in _KEEPALIVE_OPTIONS.items():
+        if hasattr(socket, name):
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 async def exchange(connection: Connection, call: str, headers: str, body: bytes = b"") -> bytes:
-    """Make one HTTP call, such as `GET /`, and return the body of the response. The connection can carry more then.
+    """Make one HTTP call, such as `GET /`, and return the body of the response. The connection stays open.
 
-    Otherwise, close it. Raise Unauthenticated for the status 401, Unavailable for other errors, and OSError.
+    After a failure, close it. Raise Unauthenticated for the status 401, Unavailable for other errors, and OSError.
     """
     reader, writer = connection
     try:
         writer.write(f"{call} HTTP/1.1\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body)
-        try:
-            if (head := _RESPONSE.match(await reader.readuntil(b"\r\n\r\n"))) is None:
-                raise ValueError
-            data = await reader.readexactly(int(head[2] or 0))
-            if (status := int(head[1])) >= 400:
-                raise (Unauthenticated if status == 401 else Unavailable)(str(json.loads(data)["message"]))
-        except (EOFError, asyncio.LimitOverrunError, ValueError, LookupError, TypeError):
-            raise ConnectionError("the response is not that of a gateway") from None
+        return await _read_response(reader)
     except BaseException:
         writer.close()
         raise
-    return data
+
+
+async def _read_response(reader: asyncio.StreamReader) -> bytes:
+    try:
+        head = _RESPONSE.match(await reader.readuntil(b"\r\n\r\n"))
+        if head is None:
+            raise ValueError
+        status = int(head["status"])
+        body = await reader.readexactly(int(head["length"] or 0))
+        if status < 400:
+            return body
+        message = str(json.loads(body)["message"])
+    except (EOFError, asyncio.LimitOverrunError, ValueError, LookupError, TypeError):
+        raise ConnectionError("the response is not that of a gateway") from None
+    if status == 401:
+        raise Unauthenticated(message)
+    raise Unavailable(message)
 
 
 async def refuse(connection: Connection, error: PyswarmError) -> None:
     """Answer the first request on a connection with an error, and close the connection."""
     reader, writer = connection
-    body, status = json.dumps({"message": error.message}), 401 if isinstance(error, Unauthenticated) else 503
+    status = 401 if isinstance(error, Unauthenticated) else 503
+    body = json.dumps({"message": error.message})
     head = f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
     with closing(writer), suppress(OSError):
         await reader.read(_MAX_FRAME)  # clients do not expect a response before their request
@@ -118,38 +141,58 @@ async def join(local: Connection, other: Connection, is_framed: bool = True) -> 
     asyncio's TLS cannot close one direction, as `exec -i` needs. So with `is_framed`, each piece on `other` follows its
     length, and an empty piece is the end.
     """
-    directions = [_send(local, other[1], is_framed), (_receive if is_framed else _send)(other, local[1])]
-    running = [asyncio.create_task(direction) for direction in directions]
+    _, local_writer = local
+    other_reader, other_writer = other
+    sending = asyncio.create_task(_copy(local, other_writer, adds_frames=is_framed))
+    if is_framed:
+        receiving = asyncio.create_task(_copy_from_frames(other_reader, local_writer))
+    else:
+        receiving = asyncio.create_task(_copy(other, local_writer, adds_frames=False))
+    running = [sending, receiving]
     try:
         await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-        if is_framed and not running[1].done():
+        if is_framed and not receiving.done():
             # Closing while the other side still sends would reset the connection, and drop what it has not read yet.
-            await _write(other[1], _CLOSE)
+            await _write(other_writer, _CLOSE)
             await asyncio.wait(running, timeout=_CLOSE_SECONDS)
     finally:
-        local[1].close()
-        other[1].close()
+        local_writer.close()
+        other_writer.close()
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)
 
 
-async def _send(source: Connection, target: asyncio.StreamWriter, is_framed: bool = False) -> None:
+async def _copy(source: Connection, target: asyncio.StreamWriter, adds_frames: bool) -> None:
+    """Copy the data and its end. Then wait until `source` is closed."""
+    reader, writer = source
     while True:
-        data = await source[0].read(_MAX_FRAME)
-        await _write(target, len(data).to_bytes(_HEAD, "big") + data if is_framed else data)
+        data = await reader.read(_MAX_FRAME)
+        if adds_frames:
+            await _write(target, len(data).to_bytes(_HEAD, "big") + data)
+        else:
+            await _write(target, data)
         if not data:
-            return await until_closed(source[1])
+            break
+    await until_closed(writer)
 
 
-async def _receive(source: Connection, target: asyncio.StreamWriter) -> None:
-    while (size := int.from_bytes(await source[0].readexactly(_HEAD), "big")) <= _MAX_FRAME:
-        await _write(target, await source[0].readexactly(size))
+async def _copy_from_frames(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+    """Copy the content of frames, until the other side asks to close the connection."""
+    while True:
+        size = int.from_bytes(await source.readexactly(_HEAD), "big")
+        if size > _MAX_FRAME:
+            return
+        await _write(target, await source.readexactly(size))
 
 
 async def _write(target: asyncio.StreamWriter, data: bytes) -> None:
     """Write the data, or the end if it is empty. After an error, the other direction still passes on what it has."""
     with suppress(OSError, RuntimeError):
-        if not target.is_closing():
-            target.write(data) if data else target.write_eof()
-            await target.drain()
+        if target.is_closing():
+            return
+        if data:
+            target.write(data)
+        else:
+            target.write_eof()
+        await target.drain()

@@ -25,7 +25,8 @@ class Access:
 
     def new_token(self, now: float) -> str:
         """Return a token for one session. It replaces the previous token."""
-        self._token, self._token_ends = secrets.token_urlsafe(_BYTES), now + TOKEN_SECONDS
+        self._token = secrets.token_urlsafe(_BYTES)
+        self._token_ends = now + TOKEN_SECONDS
         return self._token
 
     def open_session(self, token: str, now: float) -> str | None:
@@ -61,7 +62,9 @@ def is_local(host: str) -> bool:
 
 def is_own_page(origin: str | None, host: str, required: bool = False, scheme: str = "http") -> bool:
     """Return whether the header `Origin` names the dashboard itself. Without `required`, it may be absent."""
-    return not required if origin is None else origin == f"{scheme}://{host}"
+    if origin is None:
+        return not required
+    return origin == f"{scheme}://{host}"
 
 
 def _equal(one: str, other: str) -> bool:

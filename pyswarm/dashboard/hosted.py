@@ -110,20 +110,27 @@ class _UserSessions:
             stack.push_async_callback(socket.close)
             session = Session(Daemon(socket.path))
             stack.push_async_callback(session.close)
-            user = (await session.follower.read_login())["User"]
-            if token not in self._held:  # else another tab was faster
-                if sum(held.user == user for held in self._held.values()) >= MOST_OF_USER:
-                    raise ResourceExhausted(f"{user} uses the dashboard in {MOST_OF_USER} browsers already: close one")
-                if len(self._held) >= MOST_SESSIONS:
-                    raise ResourceExhausted(f"{MOST_SESSIONS} browsers use this dashboard already: try again later")
-                self._held[token] = _Held(session, user)
-                task = asyncio.create_task(self._keep(token, stack.pop_all()))
-                self._keeping.add(task)
-                task.add_done_callback(self._keeping.discard)
+            login = await session.follower.read_login()
+            if token in self._held:  # another tab was faster
+                return
+            self._check_limits(login["User"])
+            self._held[token] = _Held(session, login["User"])
+            task = asyncio.create_task(self._keep(token, stack.pop_all()))
+            self._keeping.add(task)
+            task.add_done_callback(self._keeping.discard)
+
+    def _check_limits(self, user: str) -> None:
+        """Raise ResourceExhausted if the user cannot have another session."""
+        own_sessions = sum(held.user == user for held in self._held.values())
+        if own_sessions >= MOST_OF_USER:
+            raise ResourceExhausted(f"{user} uses the dashboard in {MOST_OF_USER} browsers already: close one")
+        if len(self._held) >= MOST_SESSIONS:
+            raise ResourceExhausted(f"{MOST_SESSIONS} browsers use this dashboard already: try again later")
 
     async def _keep(self, token: str, resources: AsyncExitStack) -> None:
         """Release the session once it has no uses, and is idle or has ended."""
-        held, is_recent = self._held[token], True
+        held = self._held[token]
+        is_recent = True
         async with resources:
             while held.uses or (is_recent and self.is_open(token)):
                 held.use_ended.clear()

@@ -60,7 +60,10 @@ class LocalSessions:
         yield self._session
 
     def is_open(self, key: str, is_active: bool = False) -> bool:
-        return (self._access.admits if is_active else self._access.is_open)(key, time.monotonic())
+        now = time.monotonic()
+        if is_active:
+            return self._access.admits(key, now)
+        return self._access.is_open(key, now)
 
     async def close(self) -> None:
         await self._session.close()

@@ -61,21 +61,31 @@ def enable(
         body |= {"OIDCClientID": "", "OIDCClientSecret": ""}
     elif oidc_client_secret_file:
         body["OIDCClientSecret"] = read_text(oidc_client_secret_file, "the client's secret").strip()
-    if no_terminal or terminal or unless_not_found(client.get, GATEWAY) is None:
-        body["Terminal"] = "" if no_terminal else base64.b64encode(_terminal_files(terminal)).decode()
+    if no_terminal:
+        body["Terminal"] = ""
+    elif terminal or not _is_enabled(client):
+        body["Terminal"] = base64.b64encode(_terminal_files(terminal)).decode()
     result = client.post(ApiPath[api.Gateway](f"{GATEWAY}/update"), body)
     if not is_internal(result["Host"]):
-        offer_consent_for(client, result["Host"])
-        if not has_consent(consent_of(read_router(client)["Spec"]["ACME"])):
-            print_text(
-                "For a certificate that browsers trust, run `pyswarm router update --acme-accept-terms`.", err=True
-            )
+        _offer_public_certificate(client, result["Host"])
     print_text(f"https://{result['Host']}:{result['Port']}")
     print_text(
         f"Open TCP port {result['Port']} of the managers in your firewall, and point {result['Host']} to them.\n"
         "To invite a user, run `pyswarm user add NAME --grant deployer:TEAM`.",
         err=True,
     )
+
+
+def _is_enabled(client: Client) -> bool:
+    return unless_not_found(client.get, GATEWAY) is not None
+
+
+def _offer_public_certificate(client: Client, host: str) -> None:
+    """Ask for consent to the terms of the ACME server. Without it, say how to give it later."""
+    offer_consent_for(client, host)
+    acme = read_router(client)["Spec"]["ACME"]
+    if not has_consent(consent_of(acme)):
+        print_text("For a certificate that browsers trust, run `pyswarm router update --acme-accept-terms`.", err=True)
 
 
 def _terminal_files(path: str | None) -> bytes:

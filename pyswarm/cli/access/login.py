@@ -34,15 +34,16 @@ def login(ctx: click.Context, text: str, name: str | None) -> None:
     if SECRET.search(text):
         raise InvalidArgument("other users can read a command line: run `pyswarm login` alone, and paste the link then")
     if text in ("", "-"):
-        is_typed = sys.stdin.isatty()
-        text = (
-            click.prompt("Invitation", hide_input=True, err=True)
-            if is_typed
-            else read_all(sys.stdin.buffer, "the link")
-        )
+        text = _read_link()
     context, user = log_in(text, name)
     select_context(ctx, context.name)
     print_text(f"Logged in to {context.name} as {_described(user)}")
+
+
+def _read_link() -> str:
+    if sys.stdin.isatty():
+        return str(click.prompt("Invitation", hide_input=True, err=True))
+    return read_all(sys.stdin.buffer, "the link")
 
 
 def _described(user: api.Login) -> str:
@@ -61,7 +62,8 @@ def whoami(client: Client) -> None:
 @command("logout", "Revoke this machine's token, and remove its context.")
 @click.pass_context
 def logout(ctx: click.Context) -> None:
-    contexts, name = Contexts(), context_name(ctx)
+    contexts = Contexts()
+    name = context_name(ctx)
     if not name or not contexts.get(name).has_gateway:
         raise FailedPrecondition("the current context is no login at a gateway: select one with --context")
     try:
@@ -94,4 +96,4 @@ def connect(client: Client, words: tuple[str, ...]) -> int:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal also sends it to the command
     signal.signal(signal.SIGTERM, lambda *_: process.terminate())
     code = process.wait()
-    return code if code >= 0 else 128 - code
+    return code if code >= 0 else 128 - code  # as a shell reports a signal

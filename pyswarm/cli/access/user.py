@@ -76,9 +76,8 @@ def add(
 ) -> None:
     client.require_level(LEVEL_0_4, "users")
     link = client.get(GATEWAY)["Link"]
-    client.post(
-        f"{USERS}/create", {"Name": name, "Grants": grants, "Email": email, "Issuer": issuer, "Claims": mapping(claims)}
-    )
+    spec = {"Name": name, "Grants": grants, "Email": email, "Issuer": issuer, "Claims": mapping(claims)}
+    client.post(f"{USERS}/create", spec)
     if issuer:
         print_text(f"A job logs in with: pyswarm login '{link}'")
     elif email:
@@ -126,8 +125,10 @@ def token(client: Client, name: str, ttl: int | None, device: str) -> None:
 @click.argument("token_id", metavar="[ID]", required=False)
 @click.pass_obj
 def revoke(client: Client, name: str, token_id: str | None) -> None:
-    note = _what_to_replace(client, client.get(path_to(USERS, name))["Spec"]["Grants"])  # the token may be the caller's
-    client.delete(f"{path_to(USERS, name)}/tokens", None if token_id is None else {"id": token_id})
+    # Read this first, because the revoked token may be the caller's own.
+    note = _what_to_replace(client, _grants_of(client, name))
+    query = None if token_id is None else {"id": token_id}
+    client.delete(f"{path_to(USERS, name)}/tokens", query)
     _print_with_note(name, note)
 
 
@@ -148,11 +149,14 @@ def update(
 ) -> None:
     stored = client.get(path_to(USERS, name))
     spec = stored["Spec"]
-    if missing := [grant for grant in grant_rm if grant not in spec["Grants"]]:
-        raise InvalidArgument(f"{name} has no grant {missing[0]}, only: {', '.join(spec['Grants']) or 'none'}")
+    for grant in grant_rm:
+        if grant not in spec["Grants"]:
+            raise InvalidArgument(f"{name} has no grant {grant}, only: {', '.join(spec['Grants']) or 'none'}")
     note = _what_to_replace(client, grant_rm) if grant_rm else ""
-    spec["Grants"] = [*(grant for grant in spec["Grants"] if grant not in grant_rm), *grant_add]
-    spec["Email"] = spec["Email"] if email is None else email
+    kept = [grant for grant in spec["Grants"] if grant not in grant_rm]
+    spec["Grants"] = [*kept, *grant_add]
+    if email is not None:
+        spec["Email"] = email
     spec["Claims"] |= mapping(claims)
     client.post(f"{path_to(USERS, name)}/update", spec, {"version": stored["Version"]["Index"]})
     _print_with_note(name, note)
@@ -163,19 +167,20 @@ def update(
 @click.pass_obj
 def list_users(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
     client.require_level(LEVEL_0_4, "users")
-    found = sorted(
-        client.get(USERS, {"filters": filters_of(filters)}), key=lambda item: natural_sort_key(item["Spec"]["Name"])
-    )
+    found = client.get(USERS, {"filters": filters_of(filters)})
+    found.sort(key=lambda item: natural_sort_key(item["Spec"]["Name"]))
     print_listing(_LISTING, list(map(_row, found)), template, quiet)
 
 
 def _row(item: api.User) -> Row:
-    spec, invitations = item["Spec"], sum(token["Invitation"] for token in item["Tokens"])
+    spec = item["Spec"]
+    invitations = sum(token["Invitation"] for token in item["Tokens"])
+    tokens = len(item["Tokens"]) - invitations
     return Row(
         Name=spec["Name"],
         Grants=",".join(spec["Grants"]),
         Login=spec["Email"] or spec["Issuer"] or "token",
-        Tokens=f"{len(item['Tokens']) - invitations}" + (", invited" if invitations else ""),
+        Tokens=f"{tokens}, invited" if invitations else str(tokens),
     )
 
 
@@ -192,11 +197,15 @@ def inspect(client: Client, names: tuple[str, ...], template: str) -> None:
 @click.pass_obj
 def remove(client: Client, names: tuple[str, ...]) -> None:
     def remove_one(name: str) -> None:
-        note = _what_to_replace(client, client.get(path_to(USERS, name))["Spec"]["Grants"])
+        note = _what_to_replace(client, _grants_of(client, name))
         client.delete(path_to(USERS, name))
         _print_with_note(name, note)
 
     fail_if(for_each(names, remove_one))
+
+
+def _grants_of(client: Client, name: str) -> list[str]:
+    return client.get(path_to(USERS, name))["Spec"]["Grants"]
 
 
 def _print_with_note(name: str, note: str) -> None:
@@ -211,12 +220,17 @@ def _what_to_replace(client: Client, grants: Sequence[str]) -> str:
     if (Access.ADMIN, "") in roles:
         return "all secrets and keys, and was root on all nodes: replace them, and check `pyswarm user ls`"
     teams = [team["Spec"] for team in client.get(ApiPath[list[api.Team]]("/pyswarm/teams"))]
-    teams = [team for team in teams if (Access.DEPLOYER, team["Name"]) in roles]
-    owner = TeamSpec(stacks=tuple(stack for team in teams for stack in team["Stacks"]))
-    names = [secret["Spec"]["Name"] for secret in client.get(files_path("secret"))]
-    known = [
-        name
-        for name in names
-        if owns(owner, stack_of(name)) or any(f"secret:{name}" in team["Allow"] for team in teams)
-    ]
-    return f"these secrets: {', '.join(sorted(known))}. Replace them with `pyswarm secret update`." if known else ""
+    own_teams = [team for team in teams if (Access.DEPLOYER, team["Name"]) in roles]
+    readable = []
+    for secret in client.get(files_path("secret")):
+        name = secret["Spec"]["Name"]
+        if any(_may_use_secret(team, name) for team in own_teams):
+            readable.append(name)
+    if not readable:
+        return ""
+    return f"these secrets: {', '.join(sorted(readable))}. Replace them with `pyswarm secret update`."
+
+
+def _may_use_secret(team: api.TeamSpec, name: str) -> bool:
+    owner = TeamSpec(stacks=tuple(team["Stacks"]))
+    return owns(owner, stack_of(name)) or f"secret:{name}" in team["Allow"]

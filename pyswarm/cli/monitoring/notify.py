@@ -70,23 +70,27 @@ def add(client: Client, name: str, url: str, heartbeat: bool) -> None:
 def list_notifiers(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
     client.require_level(LEVEL_0_4, "messages")
     found = client.get(NOTIFIERS, {"filters": filters_of(filters)})
-    rows = [_row(item) for item in sorted(found, key=lambda item: natural_sort_key(item["Spec"]["Name"]))]
-    print_listing(_LISTING, rows, template, quiet)
+    found.sort(key=lambda item: natural_sort_key(item["Spec"]["Name"]))
+    print_listing(_LISTING, [_row(item) for item in found], template, quiet)
 
 
 def _row(notifier: api.Notifier) -> Row:
-    is_heartbeat, status = notifier["Spec"]["Heartbeat"], "not used yet, except for tests"
+    name = notifier["Spec"]["Name"]
+    status = _status(notifier)
+    if notifier["Spec"]["Heartbeat"]:
+        return Row(Name=name, Kind="heartbeat", Problems="-", Queued="-", Status=status)
+    problems = len(notifier["Problems"])
+    return Row(Name=name, Kind=notifier["Scheme"], Problems=problems, Queued=notifier["Queued"], Status=status)
+
+
+def _status(notifier: api.Notifier) -> str:
     if "Error" in notifier:
-        status = f"failing: {notifier['Error']}"
-    elif "SentAt" in notifier:
-        status = "working" if is_heartbeat else f"last message {ago(notifier['SentAt'], time.time())}"
-    return Row(
-        Name=notifier["Spec"]["Name"],
-        Kind="heartbeat" if is_heartbeat else notifier["Scheme"],
-        Problems="-" if is_heartbeat else len(notifier["Problems"]),
-        Queued="-" if is_heartbeat else notifier["Queued"],
-        Status=status,
-    )
+        return f"failing: {notifier['Error']}"
+    if "SentAt" not in notifier:
+        return "not used yet, except for tests"
+    if notifier["Spec"]["Heartbeat"]:
+        return "working"
+    return f"last message {ago(notifier['SentAt'], time.time())}"
 
 
 @command("test", "Send a test message, or one heartbeat, from the manager that this command talks to.")

@@ -20,11 +20,18 @@ def id_token(audience: str) -> str | None:
     """
     if given := os.environ.get(ID_TOKEN_VARIABLE, "").strip():
         return given
-    url, secret = (os.environ.get(f"ACTIONS_ID_TOKEN_REQUEST_{name}", "") for name in ("URL", "TOKEN"))
+    url = os.environ.get("ACTIONS_ID_TOKEN_REQUEST_URL", "")
+    secret = os.environ.get("ACTIONS_ID_TOKEN_REQUEST_TOKEN", "")
     if not (url.startswith(("https://", "http://")) and secret):
         return None
+    return _token_from_github(url, secret, audience)
+
+
+def _token_from_github(url: str, secret: str, audience: str) -> str:
+    separator = "&" if "?" in url else "?"
     try:
-        request = Request(f"{url}{'&' if '?' in url else '?'}{urlencode({'audience': audience})}")  # noqa: S310
+        query = urlencode({"audience": audience})
+        request = Request(f"{url}{separator}{query}")  # noqa: S310 - the scheme is checked
         request.add_unredirected_header("Authorization", f"Bearer {secret}")
         with urlopen(request, timeout=_TIMEOUT) as response:  # noqa: S310 - the scheme is checked
             token = json.loads(response.read(_MAX_RESPONSE))["value"]

@@ -3,7 +3,8 @@
 import asyncio
 import json
 import ssl
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
 
 from core.errors import PyswarmError, Unauthenticated, Unavailable
 from core.transport.hijack import Connection
@@ -17,6 +18,12 @@ _HEAD_START = 0.25
 _OWN_HEAD_START = 3.0
 """The same after a first success. Uploads and commands of `exec` are known only to the manager that has got them."""
 _HOST = f"Host: {INTERNAL_NAME}\r\n"
+
+
+class _Response(NamedTuple):
+    connection: Connection
+    """It is still open."""
+    body: bytes
 
 
 class Dialer:
@@ -41,28 +48,32 @@ class Dialer:
 
     async def get_token(self, kind: str, body: Mapping[str, str]) -> api.Login:
         """Exchange an invitation or an ID token. This works once, so only one manager gets the request."""
+        # A harmless call finds a manager that responds.
         connection, _ = await self._call_any("GET /root.pem", _HOST)
+        headers = f"{_HOST}Content-Type: application/json\r\n"
         try:
             async with asyncio.timeout(3 * _TIMEOUT):
-                headers = f"{_HOST}Content-Type: application/json\r\n"
-                login: api.Login = json.loads(
-                    await exchange(connection, f"POST /login/{kind}", headers, json.dumps(body).encode())
-                )
+                response = await exchange(connection, f"POST /login/{kind}", headers, json.dumps(body).encode())
         except OSError as error:
             raise Unavailable(f"lost the connection to {self.link}: {_reason(error)}") from None
-        connection[1].close()
+        _close(connection)
+        login: api.Login = json.loads(response)
         return login
 
-    async def _call_any(self, call: str, headers: str) -> tuple[Connection, bytes]:
-        waiting, failures = list(self.addresses), list[str]()
-        running: dict[asyncio.Task[tuple[Connection, bytes]], str] = {}
+    async def _call_any(self, call: str, headers: str) -> _Response:
+        """Return the first successful response. Each address gets a head start before the next one is tried too."""
+        waiting = list(self.addresses)
+        failures: list[str] = []
+        running: dict[asyncio.Task[_Response], str] = {}
         try:
             while waiting or running:
                 if waiting:
                     address = waiting.pop(0)
-                    running[asyncio.create_task(self._call(address, call, headers))] = address
+                    task = asyncio.create_task(self._call(address, call, headers))
+                    running[task] = address
                 pause = self._head_start if waiting else None
-                for task in (await asyncio.wait(running, timeout=pause, return_when=asyncio.FIRST_COMPLETED))[0]:
+                done, _ = await asyncio.wait(running, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
+                for task in done:
                     address = running.pop(task)
                     try:
                         result = task.result()
@@ -71,34 +82,39 @@ class Dialer:
                     except (PyswarmError, OSError) as error:
                         failures.append(f"  {address}: {_reason(error)}")
                         continue
-                    self.addresses.sort(key=lambda other: other != address)
-                    self._head_start = _OWN_HEAD_START
+                    self._prefer(address)
                     return result
         finally:
-            for task in running:
-                task.cancel()
-            for late in await asyncio.gather(*running, return_exceptions=True):
-                if isinstance(late, tuple):
-                    late[0][1].close()
+            await _cancel(running)
         advice = f"Check that TCP port {self.link.port} of the managers is open, and that the gateway is enabled."
         raise CannotConnect("\n".join([f"Cannot connect to the gateway {self.link}:", *failures, advice]))
 
-    async def _call(self, address: str, call: str, headers: str) -> tuple[Connection, bytes]:
+    def _prefer(self, address: str) -> None:
+        """Try this address first from now on."""
+        self.addresses.sort(key=lambda other: other != address)
+        self._head_start = _OWN_HEAD_START
+
+    async def _call(self, address: str, call: str, headers: str) -> _Response:
         async with asyncio.timeout(_TIMEOUT):
             if self._context is None:
-                self._context = _trusting(self.root or await self._fetch_root(address))
+                root = self.root or await self._fetch_root(address)
+                self._context = _trusting(root)
             connection = await self._connect(address, self._context)
-            return connection, await exchange(connection, call, headers)
+            body = await exchange(connection, call, headers)
+            return _Response(connection, body)
 
     async def _fetch_root(self, address: str) -> str:
         """Fetch the root over a connection that is not verified, and check its digest instead."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
         connection = await self._connect(address, context)
-        text = (await exchange(connection, "GET /root.pem", _HOST)).decode(errors="replace")
-        connection[1].close()
+        body = await exchange(connection, "GET /root.pem", _HOST)
+        _close(connection)
         try:
-            certificate = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(text))
+            # Encode it again, so that only the bytes which the digest covers are trusted.
+            der = ssl.PEM_cert_to_DER_cert(body.decode(errors="replace"))
+            certificate = ssl.DER_cert_to_PEM_cert(der)
         except ValueError:
             certificate = ""
         if not certificate or digest_of(certificate) != self.link.root:
@@ -107,9 +123,25 @@ class Dialer:
         return certificate
 
     async def _connect(self, address: str, context: ssl.SSLContext) -> Connection:
-        connection = await asyncio.open_connection(address, self.link.port, ssl=context, server_hostname=INTERNAL_NAME)
-        keep_alive(connection[1].get_extra_info("socket"))
-        return connection
+        reader, writer = await asyncio.open_connection(
+            address, self.link.port, ssl=context, server_hostname=INTERNAL_NAME
+        )
+        keep_alive(writer.get_extra_info("socket"))
+        return reader, writer
+
+
+async def _cancel(calls: Collection[asyncio.Task[_Response]]) -> None:
+    """Cancel the calls, and close the connections of those that have succeeded already."""
+    for call in calls:
+        call.cancel()
+    for result in await asyncio.gather(*calls, return_exceptions=True):
+        if isinstance(result, _Response):
+            _close(result.connection)
+
+
+def _close(connection: Connection) -> None:
+    _, writer = connection
+    writer.close()
 
 
 def _trusting(root: str) -> ssl.SSLContext:
@@ -123,8 +155,6 @@ def _reason(error: PyswarmError | OSError) -> str:
         return f"it has no valid certificate of this cluster ({error.verify_message})"
     if isinstance(error, TimeoutError):
         return "no response"
-    return (
-        "the connection was refused"
-        if isinstance(error, ConnectionRefusedError)
-        else str(error) or "the connection was closed"
-    )
+    if isinstance(error, ConnectionRefusedError):
+        return "the connection was refused"
+    return str(error) or "the connection was closed"

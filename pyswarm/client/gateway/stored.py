@@ -17,18 +17,19 @@ from pyswarm.common.gateway import parse_link
 def store_login(file: Path, dialer: Dialer, login: api.Login) -> None:
     """Store the token, the root, and the managers' present addresses with the one that has worked first."""
     addresses = tuple(dict.fromkeys((dialer.addresses[0], *login["Managers"])))
-    link = replace(dialer.link, addresses=addresses, secret=login.get("Token") or dialer.link.secret)
-    if link != dialer.link or not file.exists():
-        # Commands that run at the same time must not share a temporary file.
-        replace_private_file(
-            own := file.with_name(f".{file.name}.{os.getpid()}"),
-            json.dumps({"Link": link.text, "Root": dialer.root}).encode(),
-        )
-        own.replace(file)
+    secret = login.get("Token") or dialer.link.secret
+    link = replace(dialer.link, addresses=addresses, secret=secret)
+    if link == dialer.link and file.exists():
+        return
+    content = json.dumps({"Link": link.text, "Root": dialer.root}).encode()
+    # Commands that run at the same time must not share a temporary file.
+    temporary = file.with_name(f".{file.name}.{os.getpid()}")
+    replace_private_file(temporary, content)
+    temporary.replace(file)
 
 
 def stored_tunnel(file: Path) -> GatewayTunnel:
-    """Raises FailedPrecondition if the file is missing or damaged."""
+    """Return a tunnel with the stored login. Raises FailedPrecondition if the file is missing or damaged."""
     try:
         stored = json.loads(file.read_bytes())
         dialer = Dialer(parse_link(stored["Link"]), str(stored["Root"]))

@@ -47,10 +47,11 @@ class GatewayTunnel:
             if self._folder is None:
                 first, self._login = self._run(self._dialer.log_in())
                 self._folder = private_folder()
-                self._server = self._run(self._listen(f"{self._folder.name}/pyswarm.sock", [first]))
-                self._idle.append(self._new_connection(f"{self._folder.name}/pyswarm.sock"))
+                path = _socket_in(self._folder)
+                self._server = self._run(self._listen(path, spare=[first]))
+                self._idle.append(self._new_connection(path))
                 self._on_login(self._login)
-            return f"{self._folder.name}/pyswarm.sock"
+            return _socket_in(self._folder)
 
     def connect(self) -> UnixConnection:
         with self._lock:
@@ -71,7 +72,8 @@ class GatewayTunnel:
                 self._folder.cleanup()
             if self._loop is not None:
                 self._loop.call_soon_threadsafe(self._loop.stop)
-            self._folder = self._loop = None
+            self._folder = None
+            self._loop = None
 
     def _run(self, work: Coroutine[None, None, T]) -> T:
         if self._loop is None:
@@ -86,16 +88,22 @@ class GatewayTunnel:
         return connection
 
     async def _listen(self, path: str, spare: list[Connection]) -> asyncio.Server:
+        """Serve the local socket. The connections in `spare` are logged in already, and are used first."""
+
         async def serve(local: Connection) -> None:
             try:
-                remote = spare.pop() if spare else (await self._dialer.log_in())[0]
+                if spare:
+                    remote = spare.pop()
+                else:
+                    remote, _ = await self._dialer.log_in()
             except PyswarmError as error:
                 await refuse(local, error)
             else:
                 await join(local, remote)
 
         def start(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            self._serving.add(task := asyncio.create_task(serve((reader, writer))))
+            task = asyncio.create_task(serve((reader, writer)))
+            self._serving.add(task)
             task.add_done_callback(self._serving.discard)
 
         return await asyncio.start_unix_server(start, path)
@@ -105,3 +113,7 @@ class GatewayTunnel:
         for task in self._serving:
             task.cancel()
         await asyncio.gather(*self._serving, return_exceptions=True)
+
+
+def _socket_in(folder: TemporaryDirectory[str]) -> str:
+    return f"{folder.name}/pyswarm.sock"

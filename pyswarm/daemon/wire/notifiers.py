@@ -9,13 +9,18 @@ from pyswarm.daemon.wire.json_types import optional_time, show_meta, sorted_by_k
 
 def read_notifier_spec(body: object) -> NotifierSpec:
     fields = Fields(body)
-    spec = NotifierSpec(fields.text("Name"), fields.labels("Labels"), fields.text("URL"), fields.flag("Heartbeat"))
+    spec = NotifierSpec(
+        name=fields.text("Name"),
+        labels=fields.labels("Labels"),
+        url=fields.text("URL"),
+        is_heartbeat=fields.flag("Heartbeat"),
+    )
     fields.refuse_others()
     return spec
 
 
 def show_notifier(notifier: Notifier) -> api.Notifier:
-    """`notifier` is a result of `without_url`."""
+    """Return the receiver. `notifier` must be a result of `without_url`, which leaves only the URL's scheme."""
     spec = notifier.spec
     return {
         **show_meta(notifier.id, notifier.meta),

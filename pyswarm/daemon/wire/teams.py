@@ -9,25 +9,47 @@ from pyswarm.daemon.wire.json_types import show_meta, sorted_by_key
 def read_team_spec(body: object) -> TeamSpec:
     """Return the spec. Without `Stacks`, the team owns the stack of its name."""
     fields = Fields(body)
-    name, quota, limits = fields.text("Name"), fields.child("Quota") or Fields({}), fields.child("Limits") or Fields({})
+    name = fields.text("Name")
+    quota = fields.child("Quota") or Fields({})
+    limits = fields.child("Limits") or Fields({})
     spec = TeamSpec(
-        name,
-        fields.labels("Labels"),
-        fields.texts("Stacks") or (name,),
-        fields.texts("Domains"),
-        fields.texts("Ports"),
-        fields.texts("Constraints"),
-        fields.texts("Allow"),
-        Quota(*map(quota.integer, ("Tasks", "NanoCPUs", "MemoryBytes", "ImageBytes", "Objects"))),
-        TaskLimits(*map(limits.integer, ("NanoCPUs", "MemoryBytes", "Pids", "LogBytes"))),
+        name=name,
+        labels=fields.labels("Labels"),
+        stacks=fields.texts("Stacks") or (name,),
+        domains=fields.texts("Domains"),
+        ports=fields.texts("Ports"),
+        constraints=fields.texts("Constraints"),
+        allow=fields.texts("Allow"),
+        quota=_read_quota(quota),
+        limits=_read_limits(limits),
     )
     for part in (fields, quota, limits):
         part.refuse_others()
     return spec
 
 
+def _read_quota(fields: Fields) -> Quota:
+    return Quota(
+        tasks=fields.integer("Tasks"),
+        nano_cpus=fields.integer("NanoCPUs"),
+        memory_bytes=fields.integer("MemoryBytes"),
+        image_bytes=fields.integer("ImageBytes"),
+        objects=fields.integer("Objects"),
+    )
+
+
+def _read_limits(fields: Fields) -> TaskLimits:
+    return TaskLimits(
+        nano_cpus=fields.integer("NanoCPUs"),
+        memory_bytes=fields.integer("MemoryBytes"),
+        pids=fields.integer("Pids"),
+        log_bytes=fields.integer("LogBytes"),
+    )
+
+
 def show_team(team: Team) -> api.Team:
-    spec, limits = team.spec, team.spec.limits
+    spec = team.spec
+    limits = spec.limits
     return {
         **show_meta(team.id, team.meta),
         "Spec": {

@@ -12,12 +12,12 @@ from pyswarm.daemon.wire.json_types import show_meta, show_time, sorted_by_key
 def read_user_spec(body: object) -> UserSpec:
     fields = Fields(body)
     spec = UserSpec(
-        fields.text("Name"),
-        fields.labels("Labels"),
-        tuple(dict.fromkeys(fields.texts("Grants"))),
-        fields.text("Email"),
-        fields.text("Issuer"),
-        fields.labels("Claims"),
+        name=fields.text("Name"),
+        labels=fields.labels("Labels"),
+        grants=tuple(dict.fromkeys(fields.texts("Grants"))),
+        email=fields.text("Email"),
+        issuer=fields.text("Issuer"),
+        claims=fields.labels("Claims"),
     )
     fields.refuse_others()
     return spec

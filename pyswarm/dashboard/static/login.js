@@ -9,6 +9,7 @@ import { post } from "./live.js";
 const SAME_END = 60000;
 
 const button = (text, onclick, type = "button") => h("button", { type, onclick }, text);
+const errorLine = (text) => h("p", { class: "tone bad", role: "alert" }, text);
 const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)));
 const base64url = (bytes) => btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 
@@ -22,19 +23,28 @@ export async function logIn() {
 }
 
 /** Store the token of a new login. The present token may be its user's only one, so a link does not simply replace it. */
-async function keep({ User, ExpiresAt, Token }) {
-  const present = localStorage.getItem("key") && (await post("/me", {}).catch(() => null));
-  const stays =
-    present &&
-    (present.User === User
-      ? Date.parse(ExpiresAt) < Date.parse(present.ExpiresAt) + SAME_END
-      : !confirm(`This browser is logged in as ${present.User}. Forget that login, and continue as ${User}?`));
-  if (stays) await post("/logout", {}, Token);
-  else localStorage.setItem("key", Token);
+async function keep(login) {
+  const present = await presentLogin();
+  if (present && shouldKeep(present, login)) await post("/logout", {}, login.Token);
+  else localStorage.setItem("key", login.Token);
+}
+
+/** Return the login of the stored token, or null. */
+async function presentLogin() {
+  if (!localStorage.getItem("key")) return null;
+  return post("/me", {}).catch(() => null);
+}
+
+/** Return whether the present login stays. Of one user's logins, the longer one stays. For another user, ask. */
+function shouldKeep(present, offered) {
+  if (present.User === offered.User) return Date.parse(offered.ExpiresAt) < Date.parse(present.ExpiresAt) + SAME_END;
+  return !confirm(`This browser is logged in as ${present.User}. Forget that login, and continue as ${offered.User}?`);
 }
 
 async function goToProvider({ AuthorizationEndpoint, ClientID, RedirectURI }) {
-  const [state, nonce, verifier] = [random(), random(), random()];
+  const state = random();
+  const nonce = random();
+  const verifier = random();
   sessionStorage.setItem("oidc", JSON.stringify({ state, nonce, verifier, page: location.href }));
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(verifier));
   const client = { response_type: "code", client_id: ClientID, redirect_uri: RedirectURI, scope: "openid email" };
@@ -57,15 +67,20 @@ function returnFromProvider(query) {
 export async function loginPage(error) {
   const response = await fetch("/login/oidc").catch(() => null);
   const provider = await response?.json().catch(() => null);
-  const reason = error || (!response?.ok && response?.status !== 404 && provider?.message);
+  const hasFailed = !response?.ok && response?.status !== 404; // 404 means that there is no provider
+  const reason = error || (hasFailed && provider?.message);
   return [
     h("h1", {}, "Log in to pyswarm"),
-    reason ? h("p", { class: "tone bad", role: "alert" }, reason) : null,
-    response?.ok &&
-      h("p", {}, button(`Log in with ${new URL(provider.AuthorizationEndpoint).host}`, () => goToProvider(provider), "submit")),
+    reason ? errorLine(reason) : null,
+    response?.ok && h("p", {}, providerButton(provider)),
     h("p", {}, "If your terminal is logged in, open the link that this command prints: ", command("pyswarm dashboard")),
     h("p", {}, "Otherwise, ask an admin for an invitation, and open it in this browser. A link works once."),
   ];
+}
+
+function providerButton(provider) {
+  const { host } = new URL(provider.AuthorizationEndpoint);
+  return button(`Log in with ${host}`, () => goToProvider(provider), "submit");
 }
 
 /** Draw who is logged in, with the buttons for this login. `leave` is called after a logout. */
@@ -80,7 +95,7 @@ async function invite() {
       h("p", {}, "Run ", h("code", {}, "pyswarm login"), ", and paste this link. It works once. The terminal's login ends with this one."),
       command(Link),
     ],
-    ({ message }) => h("p", { class: "tone bad", role: "alert" }, message),
+    ({ message }) => errorLine(message),
   );
   dialog.show(content, h("div", { class: "buttons" }, button("Close", dialog.close)));
 }
@@ -88,8 +103,12 @@ async function invite() {
 function logOut(leave) {
   const dialog = openDialog("Log out");
   const end = async () => {
-    const error = await post("/logout", {}).then(() => null, (error) => error);
-    if (error && error.status !== 401) return show(error.message);
+    try {
+      await post("/logout", {});
+    } catch (error) {
+      const hasEndedAlready = error.status === 401;
+      if (!hasEndedAlready) return show(error.message);
+    }
     localStorage.removeItem("key");
     dialog.close();
     leave();
@@ -97,7 +116,7 @@ function logOut(leave) {
   const show = (error) =>
     dialog.show(
       h("p", {}, "This also logs out the terminals that you logged in from this browser. You may need a new invitation to return."),
-      error && h("p", { class: "tone bad", role: "alert" }, error),
+      error && errorLine(error),
       h("div", { class: "buttons" }, button("Cancel", dialog.close), button("Log out", end, "submit")),
     );
   show();

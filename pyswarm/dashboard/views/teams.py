@@ -1,11 +1,10 @@
 """The list of teams, with their usage beside their quota."""
 
-from collections.abc import Mapping
 from functools import partial
-from typing import cast
 
 from core.settings.teams import RESOURCES, Resource
 from pyswarm.client.connection import ApiPath
+from pyswarm.client.texts.teams import amount_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Page, View, cell, table
@@ -20,14 +19,11 @@ def team_reads(cluster: Cluster, page: Page) -> list[str]:
 
 def teams_page(context: Context) -> View:
     cluster = context.cluster
-    columns: list[Column[api.Team]] = [
-        Column("Team", lambda team: team["Spec"]["Name"]),
-        *(
-            Column(item.noun[0].upper() + item.noun[1:], partial(_amount, cluster, item), is_number=True)
-            for item in RESOURCES
-        ),
-        Column("Stacks", lambda team: ", ".join(team["Spec"]["Stacks"])),
-    ]
+    columns: list[Column[api.Team]] = [Column("Team", lambda team: team["Spec"]["Name"])]
+    for resource in RESOURCES:
+        title = resource.noun[0].upper() + resource.noun[1:]
+        columns.append(Column(title, partial(_amount, cluster, resource), is_number=True))
+    columns.append(Column("Stacks", lambda team: ", ".join(team["Spec"]["Stacks"])))
     teams = cluster.response(_TEAMS)
     rows = sorted(teams or (), key=lambda team: team["Spec"]["Name"])
     part = table(context.page, columns, rows, lambda team: team["ID"], title="Usage / quota", empty="There is no team.")
@@ -35,11 +31,11 @@ def teams_page(context: Context) -> View:
 
 
 def _amount(cluster: Cluster, resource: Resource, team: api.Team) -> Cell:
-    if (usage := cluster.response(_usage_of(team))) is None:
+    usage = cluster.response(_usage_of(team))
+    if usage is None:
         return ""
-    used, most = (cast(Mapping[str, int], item)[resource.key] for item in (usage["Usage"], team["Spec"]["Quota"]))
-    text = resource.show(used) + (f" / {resource.show(most)}" if most else "")
-    return cell(text, tone="busy" if 0 < most <= used else "")
+    amount = amount_of(resource, usage["Usage"], team["Spec"]["Quota"])
+    return cell(amount.text, tone="busy" if amount.is_exhausted else "")
 
 
 def _usage_of(team: api.Team) -> ApiPath[api.TeamUsage]:

@@ -34,7 +34,7 @@ class _NumberFlag(NamedTuple):
     name: str
     section: Literal["Quota", "Limits"]
     key: str
-    type: "click.ParamType[int]"
+    type: options.Parsed[int]
     help: str
 
 

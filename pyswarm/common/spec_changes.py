@@ -3,8 +3,6 @@
 import json
 import re
 from collections.abc import Iterator, Mapping
-from itertools import takewhile
-from operator import eq
 from typing import NamedTuple
 
 from core.docker.project_files import CONTENT_LABEL, FILES_LABEL
@@ -82,16 +80,22 @@ class FieldChange(NamedTuple):
     @property
     def values(self) -> str:
         """A text such as `3 -> 5`. Of long values, it shows the place where they begin to differ."""
-        texts = ["(none)" if item is None else json.dumps(item, ensure_ascii=False) for item in self[1:]]
-        texts = [_BUILD.sub(r"\1", text) for text in texts]
-        if all(item is None or type(item) is int for item in self[1:]):
+        old, new = self._texts()
+        start = 0
+        if max(len(old), len(new)) > _MAX_SHOWN:
+            start = max(0, _first_difference(old, new) - _CONTEXT)
+        return f"{_part(old, start)} -> {_part(new, start)}"
+
+    def _texts(self) -> tuple[str, str]:
+        """Return the complete texts of the old and the new value."""
+        are_numbers = all(value is None or type(value) is int for value in (self.before, self.after))
+        if are_numbers:
             name = self.field.rpartition(".")[2]
-            unit = " CPUs" if name == "NanoCPUs" else ""
-            old, new = (number_text(name, item) + unit if isinstance(item, int) else "(none)" for item in self[1:])
-            texts = texts if old == new else [old, new]  # sizes are rounded
-        equal = len(list(takewhile(bool, map(eq, *texts))))
-        start = max(0, equal - _CONTEXT) if max(map(len, texts)) > _MAX_SHOWN else 0
-        return " -> ".join(_part(text, start) for text in texts)
+            old = _with_unit(name, self.before)
+            new = _with_unit(name, self.after)
+            if old != new:  # sizes are rounded, so different ones can have the same text
+                return old, new
+        return _json_text(self.before), _json_text(self.after)
 
 
 def changes(current: api.ServiceSpec, desired: api.ServiceSpec, network_names: Mapping[str, str]) -> list[FieldChange]:
@@ -259,6 +263,29 @@ def _without_empty_fields(value: object, name: str) -> object:
         inner = {key: _without_empty_fields(item, key) for key, item in value.items()}
         return {key: item for key, item in inner.items() if _is_set(item, name, key)}
     return [_without_empty_fields(item, name) for item in value] if isinstance(value, list) else value
+
+
+def _with_unit(name: str, value: object) -> str:
+    if not isinstance(value, int):
+        return "(none)"
+    unit = " CPUs" if name == "NanoCPUs" else ""
+    return number_text(name, value) + unit
+
+
+def _json_text(value: object) -> str:
+    """Return the value as JSON, with short digests for builds."""
+    if value is None:
+        return "(none)"
+    return _BUILD.sub(r"\1", json.dumps(value, ensure_ascii=False))
+
+
+def _first_difference(old: str, new: str) -> int:
+    """Return the position at which the texts begin to differ."""
+    length = min(len(old), len(new))
+    for position in range(length):
+        if old[position] != new[position]:
+            return position
+    return length
 
 
 def _part(text: str, start: int) -> str:

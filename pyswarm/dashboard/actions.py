@@ -291,18 +291,23 @@ def _replacement(cluster: Cluster, own: api.Service) -> str:
         return "Replaces no task, because the main service does not exist."
     if "Cron" in service:
         return "Applies from the next run. Starts and stops no run."
-    group = [
-        name for name in (service["Spec"]["Name"], *sidecar_names(cluster, service)) if name != own["Spec"]["Name"]
-    ]
-    others = f" The tasks of {', '.join(group)} beside them are replaced too." if group else ""
-    config, total = service["Spec"].get("UpdateConfig") or {}, cluster.status_of(service)["Total"]
+    total = cluster.status_of(service)["Total"]
+    text = f"Replaces {total} {pluralize(total, 'task')}, {_pace(cluster, service)}."
+    group = [service["Spec"]["Name"], *sidecar_names(cluster, service)]
+    others = [name for name in group if name != own["Spec"]["Name"]]
+    if others:
+        text += f" The tasks of {', '.join(others)} beside them are replaced too."
+    return text
+
+
+def _pace(cluster: Cluster, service: api.Service) -> str:
+    """Return how many tasks an update replaces at a time, and in which order."""
+    config = service["Spec"].get("UpdateConfig") or {}
     at_once = config.get("Parallelism", 1)
     pace = f"{at_once} at a time" if at_once else "all at once"
-    starts_first = config.get("Order") == "start-first" and not any(
-        map(_has_one_writer, volumes_of(cluster, [service]))
-    )
-    order = ", each new one before the old one stops" if starts_first else ""
-    return f"Replaces {total} {pluralize(total, 'task')}, {pace}{order}.{others}"
+    if config.get("Order") != "start-first" or any(map(_has_one_writer, volumes_of(cluster, [service]))):
+        return pace
+    return f"{pace}, each new one before the old one stops"
 
 
 def _has_one_writer(volume: api.Volume) -> bool:

@@ -63,27 +63,38 @@ def check(
     import asyncio
 
     from pyswarm.daemon.node.executor_choice import stored_executor
-    from pyswarm.daemon.node.state import NODE_FILE
-    from pyswarm.tools.check.findings import STOPPED_DAEMON, Finding, Status, node_findings
+    from pyswarm.tools.check.findings import Status, node_findings
 
     if os.geteuid() != 0:
         raise FailedPrecondition("only root can see the firewall and the processes that use ports: run this as root")
-    try:
-        daemon, failure = client.get("/info") if client.is_up() else None, []
-    except PyswarmError as error:
-        daemon, failure = None, [Finding("node", Status.UNKNOWN, error.message)]
-    if not (daemon or failure) and os.path.exists(state_dir / NODE_FILE):
-        failure = [STOPPED_DAEMON]
+    daemon, failure = _daemon_info(client, state_dir)
     membership = daemon["Swarm"] if daemon else {}
     encrypts = encrypt_networks or membership.get("Cluster", {}).get("Spec", {}).get("EncryptNetworks", False)
     present = executor_of(daemon) if daemon else stored_executor(state_dir)
     executor = executor or present
     url = engine if executor == DOCKER else None
     found = asyncio.run(_findings(remote, state_dir, url, data_path_port, membership, encrypts))
-    found += list(node_findings(daemon, found)) if daemon and executor == present else failure
+    if daemon and executor == present:
+        found += list(node_findings(daemon, found))
+    elif failure:
+        found.append(failure)
     rows = [Row(Check=name, Status=status.value, Details=details) for name, status, details in found]
     print_listing(_FINDINGS, rows, template, quiet=False)
     return int(any(finding.status is Status.ERROR for finding in found))
+
+
+def _daemon_info(client: Client, state_dir: Path) -> "tuple[api.Info | None, Finding | None]":
+    """Return the daemon's response to GET /info, or else a finding if a daemon should have responded."""
+    from pyswarm.daemon.node.state import NODE_FILE
+    from pyswarm.tools.check.findings import STOPPED_DAEMON, Finding, Status
+
+    try:
+        info = client.get("/info") if client.is_up() else None
+    except PyswarmError as error:
+        return None, Finding("node", Status.UNKNOWN, error.message)
+    if not info and os.path.exists(state_dir / NODE_FILE):
+        return None, STOPPED_DAEMON
+    return info, None
 
 
 async def _findings(
@@ -110,10 +121,15 @@ async def _findings(
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
     peer = parse_host_port(remote, manager_port) if remote else None
     vxlan = Port("UDP", data_path_port or udp_port)
-    ports = (*manager_ports(manager_port), RELAY, vxlan, *([TUNNEL] if encrypts else []))
-    found = [*quick_findings(None if engine is None else info, state_dir, ports)]
-    found += [await container_finding(engine)] if engine and info else []
-    found += [*swarm_findings(info, ports), *slow_findings(state_dir)]
+    ports = [*manager_ports(manager_port), RELAY, vxlan]
+    if encrypts:
+        ports.append(TUNNEL)
+
+    found = list(quick_findings(None if engine is None else info, state_dir, ports))
+    if engine and info:
+        found.append(await container_finding(engine))
+    found += swarm_findings(info, ports)
+    found += slow_findings(state_dir)
     found += encryption_findings(encrypts)
     if peer is not None:
         found += [finding async for finding in peer_findings(peer, vxlan, encrypts)]

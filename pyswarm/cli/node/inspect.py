@@ -30,13 +30,28 @@ def inspect(client: Client, references: tuple[str, ...], pretty: bool, template:
 def pretty_node(found: api.Node) -> Iterator[str]:
     """Yield the lines of --pretty."""
     description = found.get("Description") or {}
-    status = found["Status"]
     yield f"ID:\t\t\t{found['ID']}"
     if found["Spec"].get("Name"):
         yield f"Name:\t\t\t{found['Spec']['Name']}"
     yield from label_lines("Labels:", found["Spec"].get("Labels"))
     yield f"Hostname:              \t{description.get('Hostname', '')}"
     yield f"Joined at:             \t{go_time(found['CreatedAt']).lower()}"
+    yield from _status(found, description)
+    yield from _network(found, description)
+    if manager := found.get("ManagerStatus"):
+        yield from _manager(manager)
+    yield from _machine(description)
+    if version := description.get("PyswarmVersion"):
+        yield f"Pyswarm Version:\t{version}"
+    yield from _engine(description.get("Engine") or {})
+    if tls := description.get("TLSInfo"):  # during a rotation, it may lack the root or the issuer
+        yield f"TLS Info:\n TrustRoot:\n{tls.get('TrustRoot', '')}"
+        yield f" Issuer Subject:\t{tls.get('CertIssuerSubject', '')}"
+        yield f" Issuer Public Key:\t{tls.get('CertIssuerPublicKey', '')}"
+
+
+def _status(found: api.Node, description: api.NodeDescription) -> Iterator[str]:
+    status = found["Status"]
     yield "Status:"
     yield f" State:\t\t\t{capitalised(status['State'])}"
     if message := status.get("Message"):  # `capitalised` would change the case of names in the message
@@ -46,28 +61,29 @@ def pretty_node(found: api.Node) -> Iterator[str]:
         yield f" Address:\t\t{status['Addr']}"
     if plane := description.get("DataPlane"):
         yield f" Published Ports:\t{capitalised(plane)}"
+
+
+def _network(found: api.Node, description: api.NodeDescription) -> Iterator[str]:
     if tunnel := found.get("Tunnel"):
-        yield "WireGuard:"
-        yield f" Implementation:\t{tunnel['Implementation']}"
-        yield f" Public Key:\t\t{tunnel['PublicKey']}"
-        if "NextPublicKey" in tunnel:
-            yield f" Next Public Key:\t{tunnel['NextPublicKey']}"
+        yield from _tunnel(tunnel)
     if problems := description.get("NetworkProblems"):
         yield "Network Problems:"
         yield from (f" - {problem}" for problem in problems)
-    if manager := found.get("ManagerStatus"):
-        yield "Manager Status:"
-        yield f" Address:\t\t{manager.get('Addr', '')}"
-        yield f" Raft Status:\t\t{capitalised(manager.get('Reachability', ''))}"
-        yield f" Leader:\t\t{'Yes' if manager.get('Leader') else 'No'}"
-    yield from _machine(description)
-    if version := description.get("PyswarmVersion"):
-        yield f"Pyswarm Version:\t{version}"
-    yield from _engine(description.get("Engine") or {})
-    if tls := description.get("TLSInfo"):  # during a rotation, it may lack the root or the issuer
-        yield f"TLS Info:\n TrustRoot:\n{tls.get('TrustRoot', '')}"
-        yield f" Issuer Subject:\t{tls.get('CertIssuerSubject', '')}"
-        yield f" Issuer Public Key:\t{tls.get('CertIssuerPublicKey', '')}"
+
+
+def _tunnel(tunnel: api.Tunnel) -> Iterator[str]:
+    yield "WireGuard:"
+    yield f" Implementation:\t{tunnel['Implementation']}"
+    yield f" Public Key:\t\t{tunnel['PublicKey']}"
+    if "NextPublicKey" in tunnel:
+        yield f" Next Public Key:\t{tunnel['NextPublicKey']}"
+
+
+def _manager(manager: api.ManagerStatus) -> Iterator[str]:
+    yield "Manager Status:"
+    yield f" Address:\t\t{manager.get('Addr', '')}"
+    yield f" Raft Status:\t\t{capitalised(manager.get('Reachability', ''))}"
+    yield f" Leader:\t\t{'Yes' if manager.get('Leader') else 'No'}"
 
 
 def _machine(description: api.NodeDescription) -> Iterator[str]:

@@ -1,5 +1,6 @@
 """`node ls` and `node ps`."""
 
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 import click
@@ -61,22 +62,30 @@ def list_nodes(
 ) -> None:
     nodes = client.get("/nodes", {"filters": filters_of(filters)})
     swarm: api.SwarmInfo = client.get("/info")["Swarm"] if nodes and not quiet else {}
-    rows = [_row(found, swarm) for found in sorted(nodes, key=lambda found: natural_sort_key(_hostname(found)))]
+    ordered = sorted(nodes, key=lambda found: natural_sort_key(_hostname(found)))
+    rows = [_row(found, swarm) for found in ordered]
     if ".PyswarmVersion" in template:  # `--format json` has the same fields as in Docker
         versions = {found["ID"]: (found.get("Description") or {}).get("PyswarmVersion", "") for found in nodes}
         rows = [Row(row, PyswarmVersion=versions[row["ID"]]) for row in rows]
     if shows_usage and rows:
-        usage = {
-            node["ID"]: node for node in client.get(ApiPath[api.Stats]("/pyswarm/stats"), {"tasks": False})["Nodes"]
-        }
+        stats = client.get(ApiPath[api.Stats]("/pyswarm/stats"), {"tasks": False})
+        usage = {node["ID"]: node for node in stats["Nodes"]}
         rows = [Row(row, **_usage(usage.get(row["ID"]))) for row in rows]
     print_listing(_USAGE_LISTING if shows_usage else LISTING, rows, template, quiet)
-    errors = [f"node {_hostname(found)}: {message}" for found in nodes if (message := _error_while_ready(found))]
+    if not quiet:
+        for warning in _warnings(swarm, nodes):
+            print_text(warning, err=True)
+
+
+def _warnings(swarm: api.SwarmInfo, nodes: Sequence[api.Node]) -> Iterator[str]:
+    yield from swarm.get("Warnings") or ()
+    for found in nodes:
+        if message := _error_while_ready(found):
+            yield f"node {_hostname(found)}: {message}"
     described = [found["Description"] for found in nodes if _hostname(found)]
-    if mixed := mixed_versions((item["Hostname"], item.get("PyswarmVersion", "")) for item in described):
-        errors.append(f"WARNING: {mixed}. Run `pyswarm node upgrade`")
-    for warning in (*(swarm.get("Warnings") or ()), *(errors if not quiet else ())):
-        print_text(warning, err=True)
+    mixed = mixed_versions((item["Hostname"], item.get("PyswarmVersion", "")) for item in described)
+    if mixed:
+        yield f"WARNING: {mixed}. Run `pyswarm node upgrade`"
 
 
 @command("ps", "List the tasks of one or more nodes (default: this node).")

@@ -1,7 +1,7 @@
 """`node upgrade`: brings the client's version to the nodes through SSH, one at a time."""
 
 import io
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, redirect_stdout
 from dataclasses import dataclass
 from functools import partial
@@ -53,25 +53,33 @@ _HOW_TO_NAME = (
 @click.pass_context
 def upgrade(ctx: click.Context, /, hosts: tuple[str, ...], reboot: bool, package: Path | None, yes: bool) -> None:
     client: Client = ctx.obj
-    content, addresses = None if package is None else read_package(package), list(map(parse_address, hosts))
+    content = None if package is None else read_package(package)
+    addresses = list(map(parse_address, hosts))
     if reboot and not client.is_remote:
         raise click.UsageError("--reboot would end this command: run it on another machine, with a context or --host")
     run = _Upgrade(ctx, client, installed_version("pyswarm-orchestrator"), content, reboot)
     with ExitStack() as stack:
-        logins, nodes = Logins(client, stack), client.get("/nodes")
-        chosen = {node["ID"]: node for node in [logins.node_at(address, nodes) for address in addresses] or nodes}
-        steps = [run.prepare(node, logins.host_of(node, _HOW_TO_NAME)) for node in sorted(chosen.values(), key=_order)]
+        logins = Logins(client, stack)
+        nodes = client.get("/nodes")
+        named = [logins.node_at(address, nodes) for address in addresses]
+        by_id = {node["ID"]: node for node in named or nodes}  # two addresses may lead to one node
+        chosen = sorted(by_id.values(), key=_order)
+        steps = [run.prepare(node, logins.host_of(node, _HOW_TO_NAME)) for node in chosen]
         if reboot:
-            warning = "\n".join(line for step in steps for line in _outages(client, step.node))
-            print_text(warning or "No service has its data on these nodes.")
-            if not yes and not confirm(
-                f"These nodes will be rebooted: {', '.join(hostname(step.node) for step in steps)}."
-            ):
-                raise click.ClickException("nothing was changed. To reboot without this question, add --yes")
+            _confirm_reboot(client, [step.node for step in steps], yes)
         with _slow_heartbeat(client, any(step.is_outdated for step in steps)):
             for step in steps:
                 run.apply(step)
     print_text(f"{'These' if len(chosen) < len(nodes) else 'All'} nodes run pyswarm {run.version}.")
+
+
+def _confirm_reboot(client: Client, nodes: Sequence[api.Node], yes: bool) -> None:
+    """Print the outages that the reboots cause. Without `yes`, ask, and raise ClickException if the user declines."""
+    warning = "\n".join(line for node in nodes for line in _outages(client, node))
+    print_text(warning or "No service has its data on these nodes.")
+    names = ", ".join(map(hostname, nodes))
+    if not yes and not confirm(f"These nodes will be rebooted: {names}."):
+        raise click.ClickException("nothing was changed. To reboot without this question, add --yes")
 
 
 def _order(node: api.Node) -> tuple[bool, bool, bool, str]:

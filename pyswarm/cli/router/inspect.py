@@ -25,18 +25,32 @@ def inspect(client: Client, template: str, pretty: bool) -> None:
 
 
 def _lines(router: api.Router) -> Iterator[str]:
-    spec, count = router["Spec"], router["Replicas"]
-    service = f"{ROUTER_NAME}, {count} {pluralize(count, 'replica')}" if count else "none"
-    yield f"Service:\t{service if count or router['Problem'] else 'none, because no service has a route'}"
+    spec = router["Spec"]
+    yield f"Service:\t{_service(router)}"
     yield f"HTTP port:\t{spec['HTTPPort']}"
     yield f"HTTPS port:\t{spec['HTTPSPort'] if spec['TLS'] else 'none, because TLS is off'}"
     yield f"Trusted proxies: {', '.join(spec['TrustedProxies']) or 'none'}"
     yield f"Access log:\t{'on' if spec.get('AccessLog') else 'off'}"
-    yield f"Replicas:\t{'one on each node' if spec['Global'] else spec['Replicas'] or 'two more than managers'}"
+    yield f"Replicas:\t{_wanted_replicas(router)}"
     yield f"Image:\t\t{spec['Image'] or _default_image(router['DefaultImage'])}"
     yield from acme_lines(router)
     if router["Problem"]:
         yield f"Problem:\t{router['Problem']}"
+
+
+def _service(router: api.Router) -> str:
+    count = router["Replicas"]
+    if count:
+        return f"{ROUTER_NAME}, {count} {pluralize(count, 'replica')}"
+    if router["Problem"]:
+        return "none"
+    return "none, because no service has a route"
+
+
+def _wanted_replicas(router: api.Router) -> str:
+    if router["Spec"]["Global"]:
+        return "one on each node"
+    return str(router["Spec"]["Replicas"] or "two more than managers")
 
 
 def _default_image(image: api.RouterImage | None) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
+from typing import NamedTuple
 
 import click
 
@@ -31,19 +32,15 @@ def change_spec(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
         container["Image"] = tagged_image_name(given["image"])
     if given["arguments"] is not None:
         container["Args"] = given["arguments"]
-    if any(flags := _add_and_remove(given, "env")):
-        container["Env"] = by_key(container.get("Env") or [], *flags, env_key)
-    if any(flags := _add_and_remove(given, "label")):
-        spec["Labels"] = changed_mapping(spec.get("Labels"), *flags)
-    if any(flags := _add_and_remove(given, "container_label")):
-        container["Labels"] = changed_mapping(container.get("Labels"), *flags)
-    if any(flags := _add_and_remove(given, "constraint")):
-        placement = template.setdefault("Placement", {})
-        placement["Constraints"] = sorted(by_key(placement.get("Constraints") or [], *flags, str))
-    _check_targets(given["mount_add"])
-    if any(flags := _add_and_remove(given, "mount")):
-        container["Mounts"] = by_key(container.get("Mounts") or [], *flags, lambda mount: mount["Target"])
-    _change_ports(spec, [port for ports in given["publish_add"] for port in ports], given["publish_rm"])
+    env = _edits(given, "env")
+    if env.are_given:
+        container["Env"] = by_key(container.get("Env") or [], env.add, env.remove, env_key)
+    _change_labels(spec, _edits(given, "label"))
+    _change_labels(container, _edits(given, "container_label"))
+    _change_constraints(template, _edits(given, "constraint"))
+    _change_mounts(container, _edits(given, "mount"))
+    added_ports = [port for ports in given["publish_add"] for port in ports]
+    _change_ports(spec, added_ports, given["publish_rm"])
     change_routes(spec, given["route_add"], given["route_rm"])
     remove_references(container, given)
     if given["force"]:
@@ -58,8 +55,38 @@ def env_key(variable: str) -> str:
     return variable.partition("=")[0]
 
 
-def _add_and_remove(given: dict[str, FlagValue], name: str) -> tuple[Sequence[FlagValue], Sequence[str]]:
-    return given[f"{name}_add"], given[name + _REMOVAL]
+class _Edits(NamedTuple):
+    """The values of the flags --NAME-add and --NAME-rm."""
+
+    add: Sequence[FlagValue]
+    remove: Sequence[str]
+
+    @property
+    def are_given(self) -> bool:
+        return bool(self.add or self.remove)
+
+
+def _edits(given: dict[str, FlagValue], name: str) -> _Edits:
+    return _Edits(given[f"{name}_add"], given[name + _REMOVAL])
+
+
+def _change_labels(spec: api.ServiceSpec | api.ContainerSpec, edits: _Edits) -> None:
+    if edits.are_given:
+        spec["Labels"] = changed_mapping(spec.get("Labels"), edits.add, edits.remove)
+
+
+def _change_constraints(template: api.TaskSpec, edits: _Edits) -> None:
+    if edits.are_given:
+        placement = template.setdefault("Placement", {})
+        old = placement.get("Constraints") or []
+        placement["Constraints"] = sorted(by_key(old, edits.add, edits.remove, str))
+
+
+def _change_mounts(container: api.ContainerSpec, edits: _Edits) -> None:
+    _check_targets(edits.add)
+    if edits.are_given:
+        old = container.get("Mounts") or []
+        container["Mounts"] = by_key(old, edits.add, edits.remove, lambda mount: mount["Target"])
 
 
 def _check_targets(mounts: Sequence[api.Mount]) -> None:

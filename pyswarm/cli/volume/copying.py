@@ -124,12 +124,16 @@ def restore(
         raise
     data_at = read_volume(client, started["Name"]).get("Transfer", {}).get("DataAt")
     when = f", with the data of {local_time(data_at)}" if data_at else ""
-    users = "" if new_name else ", ".join(started["Services"])
-    restart = f" The tasks of {users} now start with it, and may need some time to respond." if users else ""
-    print_text(f"Restored {restored} on {destination}{when}.{restart}")
+    result = f"Restored {restored} on {destination}{when}."
     if new_name:
+        print_text(result)
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
-    elif before is not None and before["Hostname"]:
+        return
+    users = ", ".join(started["Services"])
+    if users:
+        result += f" The tasks of {users} now start with it, and may need some time to respond."
+    print_text(result)
+    if before is not None and before["Hostname"]:
         print_text(set_aside(before))
 
 

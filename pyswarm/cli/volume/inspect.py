@@ -40,15 +40,21 @@ def pretty_volume(volume: api.Volume, now: float) -> Iterator[str]:
     if transfer := volume.get("Transfer"):
         yield from _transfer(transfer)
     if backup := volume.get("Backup"):
-        yield from ("Backup:", f" Target:\t{backup['Target']}", *_runs(backup, now))
+        yield "Backup:"
+        yield f" Target:\t{backup['Target']}"
+        yield from _runs(backup, now)
     if standby := volume.get("Standby"):
-        yield from ("Standby:", f" Node:\t\t{standby['Hostname'] or '-'}", *_runs(standby, now))
-    if copies := volume["Copies"]:
+        yield "Standby:"
+        yield f" Node:\t\t{standby['Hostname'] or '-'}"
+        yield from _runs(standby, now)
+    if volume["Copies"]:
         yield "Copies:"
-        yield from aligned([(" NODE", "COPY", "KIND", "SIZE", "MADE", "EXPIRES"), *map(_copy, copies)])
-    if problems := volume["Problems"]:
+        headings = (" NODE", "COPY", "KIND", "SIZE", "MADE", "EXPIRES")
+        yield from aligned([headings, *map(_copy, volume["Copies"])])
+    if volume["Problems"]:
         yield "Problems:"
-        yield from (f" - {problem}" for problem in problems)
+        for problem in volume["Problems"]:
+            yield f" - {problem}"
 
 
 def _transfer(transfer: api.Transfer) -> Iterator[str]:

@@ -36,6 +36,15 @@ def transfer_report(started: api.Volume, volume: api.Volume | None) -> Report:
     return Report(_transfer_lines(volume), transfer["Step"] == "done", _failure(volume))
 
 
+def _has_new_transfer(volume: api.Volume, old: api.Volume) -> bool:
+    """Return whether the volume has a transfer that had not ended in its earlier state `old`."""
+    transfer = volume.get("Transfer")
+    if transfer is None:
+        return False
+    earlier = old.get("Transfer")
+    return earlier is None or is_active(earlier) or transfer["ID"] != earlier["ID"]
+
+
 def _transfer_lines(volume: api.Volume) -> list[Line]:
     name, transfer = volume["Name"], volume["Transfer"]
     lines = [Line(name, _STEPS[transfer["Step"]].format(transfer["Hostname"]))]
@@ -99,21 +108,25 @@ class DrainProgress:
     def report(self, volumes: Mapping[str, api.Volume]) -> Report:
         """Report an error only when no move is in progress any more. `volumes` maps names to volumes."""
         lines: list[Line] = []
-        errors, waiting, is_moving = [], [], False
+        errors = []
+        waiting = []
+        is_moving = False
         for old in self.before:
-            name, volume = old["Name"], volumes.get(old["Name"])
+            name = old["Name"]
+            volume = volumes.get(old["Name"])
             if volume is None:
                 continue
-            transfer, earlier = volume.get("Transfer"), old.get("Transfer")
-            is_new = transfer is not None and (earlier is None or is_active(earlier) or transfer["ID"] != earlier["ID"])
-            if volume["NodeID"] != old["NodeID"] and volume.get("Left") not in (None, old.get("Left")):
+            has_new_node = volume["NodeID"] != old["NodeID"]
+            has_left_data = volume.get("Left") not in (None, old.get("Left"))
+            if has_new_node and has_left_data:
                 errors.append(self._not_moved(volume))
-            elif volume["NodeID"] != old["NodeID"]:
+            elif has_new_node:
                 lines.append(Line(name, f"moved to {volume['Hostname']}"))
-            elif is_new:
+            elif _has_new_transfer(volume, old):
                 lines += _transfer_lines(volume)
-                errors += filter(None, [_failure(volume)])
-                is_moving = is_moving or is_active(transfer)
+                if failure := _failure(volume):
+                    errors.append(failure)
+                is_moving = is_moving or is_active(volume["Transfer"])
             else:
                 lines.append(Line(name, "waiting"))
                 waiting.append(volume)
@@ -121,7 +134,9 @@ class DrainProgress:
         if is_moving or (waiting and self._idle_polls < MAX_IDLE_POLLS):
             return Report(lines)
         errors += map(self._not_moved, waiting)
-        return Report(lines, error="\n".join([*errors, _STILL_DRAINED])) if errors else Report(lines, done=True)
+        if errors:
+            return Report(lines, error="\n".join([*errors, _STILL_DRAINED]))
+        return Report(lines, done=True)
 
     def _not_moved(self, volume: api.Volume) -> str:
         reason = self.refusals.get(volume["Name"]) or " ".join(volume["Problems"])

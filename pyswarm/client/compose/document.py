@@ -157,15 +157,34 @@ def resolved(text: str) -> Any:
     digits = text.replace("_", "") if text[:1].isdigit() or text[:1] in "+-." else text
     if len(digits) > _MAX_DIGITS:
         return text
-    if match := _INTEGER.fullmatch(digits):
-        sign, binary, octal, hexadecimal, decimal = match.groups()
-        base, number = next((b, n) for b, n in ((2, binary), (8, octal), (16, hexadecimal), (10, decimal)) if n)
-        value = int(number, base)
-        if value <= (_MAX_INTEGER // 2 + 1 if sign == "-" else _MAX_INTEGER):
-            return -value if sign == "-" else value
+    integer = _integer(digits)
+    if integer is not None:
+        return integer
     if _FLOAT.fullmatch(digits) and math.isfinite(float(digits)):
         return float(digits)
-    return float(text.replace(".", "", 1)) if _SPECIAL_FLOAT.fullmatch(text) else text
+    if _SPECIAL_FLOAT.fullmatch(text):
+        return float(text.replace(".", "", 1))
+    return text
+
+
+def _integer(digits: str) -> int | None:
+    """Return the integer, or None if the text is no integer or is out of range."""
+    match = _INTEGER.fullmatch(digits)
+    if match is None:
+        return None
+    sign, binary, octal, hexadecimal, decimal = match.groups()
+    if binary:
+        value = int(binary, 2)
+    elif octal:
+        value = int(octal, 8)
+    elif hexadecimal:
+        value = int(hexadecimal, 16)
+    else:
+        value = int(decimal)
+    if sign == "-":
+        value = -value
+    lowest = -(_MAX_INTEGER // 2 + 1)
+    return value if lowest <= value <= _MAX_INTEGER else None
 
 
 class _Builder:

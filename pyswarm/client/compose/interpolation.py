@@ -164,8 +164,7 @@ class Substitution:
             if value is None and used:
                 self.missing.append(name[0])
             return value or "", position + braced
-        is_set = bool(value) if operator[0].startswith(":") else value is not None
-        needs_word = is_set if operator[0].endswith("+") else not is_set
+        needs_word = _needs_word(operator[0], value)
         if self._like_docker:
             word, end = self._word(text, operator.end(), depth, used and needs_word)
         else:
@@ -175,9 +174,9 @@ class Substitution:
             raise VariableError(
                 f"required variable {name[0]} is missing a value: {word or 'set it in the environment'}"
             )
-        if operator[0].endswith("+"):
-            return (word if is_set else ""), end + 1
-        return ((value or "") if is_set else word), end + 1
+        if needs_word:
+            return word, end + 1
+        return value or "", end + 1
 
     def _word(self, text: str, position: int, depth: int, used: bool) -> tuple[str, int]:
         """Return the text after an operator, and the position of the closing brace.
@@ -202,6 +201,14 @@ class Substitution:
         if self._length > MAX_LENGTH:
             raise VariableError(f"the values of the file's variables are longer than {MAX_LENGTH >> 20} MiB in total")
         return value
+
+
+def _needs_word(operator: str, value: str | None) -> bool:
+    """Return whether the word after an operator such as `:-` applies. With a colon, an empty value counts as unset."""
+    is_set = bool(value) if operator.startswith(":") else value is not None
+    if operator.endswith("+"):
+        return is_set
+    return not is_set
 
 
 def _closing_brace(text: str, opening: int) -> int:

@@ -259,24 +259,34 @@ def _mode(service: Section, stack: Stack, key: str) -> api.Mode:
         own = _mode(main, stack, attached.main)
         own[mode_of(own)] = {}
         return own
-    deploy, mode, replicas = service.section("deploy"), stated_mode(service) or "replicated", stated_replicas(service)
-    if mode in ("replicated", "global") and family_labels(service, CRON):
-        deploy.fail("mode", "only a job can have a schedule: write replicated-job or global-job, or remove this key")
-    if mode != "replicated" and family_labels(service, AUTOSCALE):
-        where = AUTOSCALE.key if AUTOSCALE.key in service else "deploy"
-        service.fail(where, f"only a replicated service can be autoscaled, and this one has the mode {mode}")
+    deploy = service.section("deploy")
+    mode = stated_mode(service) or "replicated"
+    replicas = stated_replicas(service)
+    _check_mode_of_workload(service, mode)
     if mode in ("global", "global-job"):
         if replicas is not None:
             deploy.fail("replicas", f"a service with the mode {mode} has one task on each node: remove `replicas`")
         return {"Global": {}} if mode == "global" else {"GlobalJob": {}}
     if mode == "replicated-job":
         if replicas == 0 and family_labels(service, CRON):
-            section, count = (deploy, "replicas") if "replicas" in deploy else (service, "scale")
-            section.fail(count, "the runs would start no task: remove this key; to stop the schedule, set `paused`")
+            problem = "the runs would start no task: remove this key; to stop the schedule, set `paused`"
+            if "replicas" in deploy:
+                deploy.fail("replicas", problem)
+            service.fail("scale", problem)
         return {"ReplicatedJob": omit_none(MaxConcurrent=replicas, TotalCompletions=replicas)}
     if mode != "replicated":
         deploy.fail("mode", f"must be replicated, global, replicated-job or global-job, not {mode!r}")
     return {"Replicated": omit_none(Replicas=replicas)}
+
+
+def _check_mode_of_workload(service: Section, mode: str) -> None:
+    """Raise StackError if the service has a schedule or an autoscaler that its mode does not allow."""
+    deploy = service.section("deploy")
+    if mode in ("replicated", "global") and family_labels(service, CRON):
+        deploy.fail("mode", "only a job can have a schedule: write replicated-job or global-job, or remove this key")
+    if mode != "replicated" and family_labels(service, AUTOSCALE):
+        where = AUTOSCALE.key if AUTOSCALE.key in service else "deploy"
+        service.fail(where, f"only a replicated service can be autoscaled, and this one has the mode {mode}")
 
 
 def _update_config(deploy: Section, key: str) -> api.UpdateConfig | None:

@@ -74,12 +74,24 @@ def _stated(service: Section, services: Services, stack: str) -> Iterator[Attach
         if owner := namespace_owner(service, key, services):
             yield Attached(owner, frozenset({share}), key)
     if labels := family_labels(service, SIDECAR):
-        key, name = SIDECAR.key if SIDECAR.key in service else "deploy", labels[SIDECAR_OF].strip()
-        main = name if name in services else name.removeprefix(f"{stack or name.partition('_')[0]}_")
-        main = main if main in services else next((it for it in services if it.replace(".", "-") == main), main)
-        if main not in services:
+        key = SIDECAR.key if SIDECAR.key in service else "deploy"
+        name = labels[SIDECAR_OF].strip()
+        main = _key_of(name, services, stack)
+        if main is None:
             service.fail(key, undefined(name, "services", services))
-        yield Attached(main, frozenset(labels.get(SHARES, "").replace(",", " ").split()), key)
+        shares = labels.get(SHARES, "").replace(",", " ").split()
+        yield Attached(main, frozenset(shares), key)
+
+
+def _key_of(name: str, services: Services, stack: str) -> str | None:
+    """Return a service's key in the file. `name` is that key, or the service's name in the cluster."""
+    if name in services:
+        return name
+    prefix = stack or name.partition("_")[0]
+    short_name = name.removeprefix(f"{prefix}_")
+    if short_name in services:
+        return short_name
+    return next((key for key in services if key.replace(".", "-") == short_name), None)
 
 
 def _joined(service: Section, items: list[Attached], stated: Mapping[str, list[Attached]]) -> Attached:

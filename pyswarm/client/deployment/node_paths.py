@@ -44,19 +44,21 @@ def label_paths(
     `existing` are the cluster's services. Raises StackError if an empty folder would take the place of a mount's data,
     unless the mount's path is in `leave`.
     """
-    binds, left = bind_mounts(stack, name), {absolute(path, stack.folder, stack.variables) for path in leave}
-    bodies, mounts = {service["Name"]: service for service in services}, _bind_mounts(services)
-    kept = [(bind, mounts[bind.service, bind.target]) for bind in binds if (bind.service, bind.target) in mounts]
-    stored = stored_paths(client) if any(_is_checked(*item) for item in kept) else None
-    homes = {path["Path"]: path["Hostname"] for path in stored or ()}
-    earlier = dict(_earlier_sources(stored or (), existing))
-    node_id = "" if stored is None or client.is_remote else client.get("/info")["Swarm"]["NodeID"]
+    binds = _checked_binds(bind_mounts(stack, name), services)
+    left = {absolute(path, stack.folder, stack.variables) for path in leave}
+    stored = stored_paths(client) if binds else None
+    if stored is None:
+        return OnNodes(notes=[], warnings=[])
+    bodies = {service["Name"]: service for service in services}
+    homes = {path["Path"]: path["Hostname"] for path in stored}
+    earlier = dict(_earlier_sources(stored, existing))
+    node_id = "" if client.is_remote else client.get("/info")["Swarm"]["NodeID"]
+
     by_meaning: dict[str, list[Bind]] = {}
     missing: list[Bind] = []
-    for bind, mount in kept:
-        if stored is None or not _is_checked(bind, mount):
-            continue
-        labels, key = bodies[bind.service]["Labels"], PREFIX + bind.source
+    for bind in binds:
+        labels = bodies[bind.service]["Labels"]
+        key = PREFIX + bind.source
         # An empty folder on a node must not take the place of files that only the client has.
         is_only_here = client.is_remote and holds_data(bind.source) and os.path.exists(bind.source)
         creates = bind.creates and may_be_created(bind.source) and not is_only_here
@@ -74,7 +76,20 @@ def label_paths(
         "it does not exist here. Unless a node has it, one node gets an empty folder, and the tasks run only there. If "
         "they need files in it, create them first"
     )
-    return OnNodes([_line(*item) for item in by_meaning.items()], [_line(absent, missing)] if missing else [])
+    notes = [_line(meaning, same) for meaning, same in by_meaning.items()]
+    warnings = [_line(absent, missing)] if missing else []
+    return OnNodes(notes, warnings)
+
+
+def _checked_binds(binds: Sequence[Bind], services: Sequence[api.ServiceSpec]) -> list[Bind]:
+    """Return the binds that are still bind mounts in `services`, and whose source the nodes must check."""
+    mounts = _bind_mounts(services)
+    checked = []
+    for bind in binds:
+        mount = mounts.get((bind.service, bind.target))
+        if mount is not None and _is_checked(bind, mount):
+            checked.append(bind)
+    return checked
 
 
 def _line(meaning: str, binds: Sequence[Bind]) -> str:

@@ -82,21 +82,25 @@ class ReleaseWait:
             services = [
                 ServiceProgress(name, self._before.get(name), is_rollback=True, is_stable=True) for name in names
             ]
-            silent, timeout = names if self._options.is_safe else changed, self._options.timeout
+            silent = names if self._options.is_safe else changed
+            timeout = self._options.timeout
             has_ended = wait_for_services(self._client, self._stack, services, self._reporter, timeout, silent)
             if self._options.is_safe and not has_ended:
                 raise KeyboardInterrupt
 
     def until_end(self, release: api.Release) -> api.Release:
         """Show the progress, then the cause of a failure, and then the revert. Return the ended release."""
-        is_told, show, begin = False, self._reporter.start_progress(), time.monotonic()
+        is_told = False
+        show = self._reporter.start_progress()
+        begin = time.monotonic()
         limit = self._options.timeout if release["Revert"] == Revert.NEVER else 0  # else it is the leader's deadline
         for found in self._polls(release):
             if not is_told:
                 show(self._retried(partial(self._lines, found)))
             if "Cause" in found and not is_told:
                 self._reporter.warn("\n".join(self._cause_lines(found)))
-                is_told, show = True, self._reporter.start_progress()
+                is_told = True
+                show = self._reporter.start_progress()
             if is_told:
                 show(
                     [
@@ -137,23 +141,46 @@ class ReleaseWait:
         """Return a line for each changed service, and then the problems for which the release waits."""
         items = [item for item in release["Services"] if "Progress" in item]
         if cause := release.get("Cause"):
-            done = [Line(item["Name"], progress_of(item)) for item in items if item["Progress"] == Progress.DONE]
-            is_failed = "Service" in cause and cause["Code"] not in _ENDED_BY_USERS
-            return [*done, *([Line(cause["Service"], Progress.FAILED)] if is_failed else [])]
+            lines = [Line(item["Name"], progress_of(item)) for item in items if item["Progress"] == Progress.DONE]
+            if "Service" in cause and cause["Code"] not in _ENDED_BY_USERS:
+                lines.append(Line(cause["Service"], Progress.FAILED))
+            return lines
+        busy = [item for item in items if item["Progress"] in _UNDER_WAY]
         texts = {item["Name"]: progress_of(item) for item in items}
-        busy = {item["Name"]: item for item in items if item["Progress"] in _UNDER_WAY}
-        services = objects_of(self._client, "services", self._stack) if busy else []
-        states = with_statuses(self._client, services, self._stack) if busy else {}
-        for name, item in busy.items():
-            if name not in self._details:
-                is_rollback, is_one_shot = release.get("IsRollback", False), item.get("OneShot", False)
-                self._details[name] = ServiceProgress(name, self._before.get(name), is_rollback, is_one_shot)
-                self._details[name].verification = Verification(partial(read_findings, self._client, name))
-            if name in states:
-                detail = self._details[name]
-                detail.line(*states[name], time.monotonic())
-                texts[name] = texts[name] if detail.done or detail.error else detail.text  # only the leader decides
-        return [*(Line(*pair) for pair in texts.items()), *warnings_of([self._details[name] for name in busy])]
+        texts |= self._detailed_texts(release, busy)
+        lines = [Line(name, text) for name, text in texts.items()]
+        return lines + warnings_of([self._details[item["Name"]] for item in busy])
+
+    def _detailed_texts(self, release: api.Release, busy: Sequence[api.ReleasedService]) -> dict[str, str]:
+        """Read the progress of the busy services' tasks, and return its texts by service name."""
+        if not busy:
+            return {}
+        services = objects_of(self._client, "services", self._stack)
+        states = with_statuses(self._client, services, self._stack)
+        texts = {}
+        for item in busy:
+            detail = self._detail_of(release, item)
+            if detail.name not in states:
+                continue
+            service, status = states[detail.name]
+            detail.line(service, status, time.monotonic())
+            if not detail.done and not detail.error:  # only the leader decides on success and failure
+                texts[detail.name] = detail.text
+        return texts
+
+    def _detail_of(self, release: api.Release, item: api.ReleasedService) -> ServiceProgress:
+        """Return the service's progress, which is kept between polls."""
+        name = item["Name"]
+        if name not in self._details:
+            detail = ServiceProgress(
+                name,
+                self._before.get(name),
+                is_rollback=release.get("IsRollback", False),
+                is_one_shot=item.get("OneShot", False),
+            )
+            detail.verification = Verification(partial(read_findings, self._client, name))
+            self._details[name] = detail
+        return self._details[name]
 
     def _cause_lines(self, release: api.Release) -> Iterator[str]:
         """Yield why the release has failed, with the last output of the task that has caused it."""

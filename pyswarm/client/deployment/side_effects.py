@@ -53,23 +53,37 @@ def warn_of_side_effects(
 ) -> None:
     """Warn of the outages of the services `replaced`, and of the unnamed volumes of these and of `others`."""
     specs = {spec["Name"]: spec for spec in desired.services}
-    checked = [*replaced, *(other for other in others if other not in replaced and not is_job(other))]
-    filters = {**filters_for(desired.name), "desired-state": {"running": True}}
-    running: dict[str, list[api.Task]] = {}
-    for task in client.get("/tasks", {"filters": filters}) if checked else ():
-        if task["Status"]["State"] == "running":
-            running.setdefault(task["ServiceID"], []).append(task)
-    services = services_by_name(client, desired.name) if running else {}
+    checked = list(replaced)
+    checked += [other for other in others if other not in replaced and not is_job(other)]
+    if not checked:
+        return
+    running = _running_tasks(client, desired.name)
     for spec in checked:
-        tasks = running.get(services[spec["Name"]]["ID"], []) if spec["Name"] in services else []
-        if tasks and spec in replaced and (text := outage(spec, specs, tasks)):
+        tasks = running.get(spec["Name"])
+        if not tasks:
+            continue
+        if spec in replaced and (text := outage(spec, specs, tasks)):
             reporter.warn(text)
-        # A sidecar may have the volumes of its main task.
-        for path in _unnamed_volumes(spec, tasks[0]) if tasks and not main_of(spec) else ():
+        if main_of(spec):
+            continue  # a sidecar may have the volumes of its main task
+        for path in _unnamed_volumes(spec, tasks[0]):
             reporter.warn(
                 f"WARNING: the data of {spec['Name']} in {path} is lost with each task, because its image declares a "
                 "volume there that has no name: to keep it, mount a named volume at this path"
             )
+
+
+def _running_tasks(client: Client, stack: str) -> dict[str, list[api.Task]]:
+    """Return the stack's running tasks by the name of their service."""
+    filters = {**filters_for(stack), "desired-state": {"running": True}}
+    by_service_id: dict[str, list[api.Task]] = {}
+    for task in client.get("/tasks", {"filters": filters}):
+        if task["Status"]["State"] == "running":
+            by_service_id.setdefault(task["ServiceID"], []).append(task)
+    if not by_service_id:
+        return {}
+    services = services_by_name(client, stack)
+    return {name: by_service_id.get(service["ID"], []) for name, service in services.items()}
 
 
 def outage(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec], tasks: Sequence[api.Task]) -> str:

@@ -15,7 +15,7 @@ from pyswarm.client.deployment.service_waiting import read_findings
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of
-from pyswarm.client.progress.report import Report
+from pyswarm.client.progress.report import Line, Report
 from pyswarm.client.progress.stack import ServiceProgress, report_of, warnings_of
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, across_restarts
@@ -40,21 +40,26 @@ def wait_for_services(
     The default limit of a service begins again while it has a canary, whose steps can take any time.
     """
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
-    show, begin = reporter.start_progress(), time.monotonic()
+    show = reporter.start_progress()
+    begin = time.monotonic()
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm stack ps {stack}`."
 
+    failure_timeout = FAILURE_TIMEOUT if timeout is None else math.inf
     for service in services:
-        failure_timeout = FAILURE_TIMEOUT if timeout is None else math.inf
         service.verification = Verification(partial(read_findings, client, service.name), failure_timeout)
 
     def poll() -> Report:
-        return report_of(
-            services, with_statuses(client, objects_of(client, "services", stack), stack), time.monotonic()
-        )
+        found = with_statuses(client, objects_of(client, "services", stack), stack)
+        return report_of(services, found, time.monotonic())
 
     def time_left() -> float:
-        starts = (service.canary_seen_at or begin for service in services if timeout is None and not service.done)
-        return min(starts, default=begin) + limit / SECOND - time.monotonic() if limit else math.inf
+        if not limit:
+            return math.inf
+        start = begin
+        if timeout is None:
+            starts = [service.canary_seen_at or begin for service in services if not service.done]
+            start = min(starts, default=begin)
+        return start + limit / SECOND - time.monotonic()
 
     def reasons() -> list[str]:
         return list(failure_reasons(client, [service for service in services if not service.done]))
@@ -62,20 +67,27 @@ def wait_for_services(
     try:
         while True:
             report = across_restarts(poll, hint, reporter.warn, time_left())
-            warnings = [] if report.error else warnings_of(services)  # the error repeats them
-            hidden = {service.name for service in services if service.done and service.name in silent}
-            show([*(line for line in report.lines if line.label not in hidden), *warnings])
+            show(_shown_lines(report, services, silent))
             if report.done:
                 _conclude(stack, services, reporter)
                 return True
             if report.error or time_left() < 0:
                 lines = across_restarts(reasons, hint, reporter.warn, time_left())
-                raise OperationFailed("\n".join([not_up(stack, None if report.error else limit), *lines]))
+                heading = not_up(stack, None if report.error else limit)
+                raise OperationFailed("\n".join([heading, *lines]))
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
         reporter.info("Operation continuing in background.")
         reporter.info(f"Use `pyswarm stack ps {stack}` to check progress.")
         return False
+
+
+def _shown_lines(report: Report, services: Sequence[ServiceProgress], silent: Collection[str]) -> list[Line]:
+    hidden = {service.name for service in services if service.done and service.name in silent}
+    lines = [line for line in report.lines if line.label not in hidden]
+    if not report.error:  # the error repeats the warnings
+        lines += warnings_of(services)
+    return lines
 
 
 def not_up(stack: str, limit: int | None) -> str:
@@ -85,12 +97,11 @@ def not_up(stack: str, limit: int | None) -> str:
 
 def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporter) -> None:
     """Report the findings about services that have come up, and the URLs of their routes."""
-    remarks: dict[str, api.Finding] = {
-        message: {**item, "Message": message}
-        for service in services
-        for item in service.verification.remarks
-        for message in [item["Message"] if item["Kind"] == VOLUME else f"{service.name}: {item['Message']}"]
-    }
+    remarks: dict[str, api.Finding] = {}
+    for service in services:
+        for item in service.verification.remarks:
+            message = item["Message"] if item["Kind"] == VOLUME else f"{service.name}: {item['Message']}"
+            remarks[message] = {**item, "Message": message}
     for line in labelled(remarks.values()):
         reporter.warn(line)
     if problems := [item for service in services for item in service.verification.problems]:

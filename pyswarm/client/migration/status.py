@@ -22,18 +22,24 @@ def status_rows(state: State) -> list[tuple[str, ...]]:
     removed = {name: item for name, item in state.own.services.items() if state.phase(name) is Phase.REMOVED}
     rows: list[tuple[str, ...]] = []
     for name, service in {**state.swarm.services, **removed}.items():
-        phase, stack = state.phase(name), stack_of(service)
-        text, step = str(phase), _NEXT[phase].format(stack=stack, name=name)
-        if is_outdated(state, name):
-            text, step = "changed in Swarm", _NEXT[Phase.NOT_COPIED]
-        elif phase is Phase.COPIED and is_idle(state, name):
-            text, step = "copied, stays stopped", ""
-        elif phase is Phase.IN_BOTH and _has_two_writers(state, name):
-            text, step = "WRITES DATA IN BOTH", f"scale {name} to 0 in one cluster, now"
-        elif phase is Phase.IN_NEITHER and any(map(is_live, state.swarm.tasks_of(name))):
-            text = "stopping"
+        stack = stack_of(service)
+        text, step = _state_and_next_step(state, stack, name)
         rows.append((stack, name, _running(state.swarm, name), _running(state.own, name), text, step))
     return sorted(rows)
+
+
+def _state_and_next_step(state: State, stack: str, name: str) -> tuple[str, str]:
+    phase = state.phase(name)
+    if is_outdated(state, name):
+        return "changed in Swarm", _NEXT[Phase.NOT_COPIED]
+    if phase is Phase.COPIED and is_idle(state, name):
+        return "copied, stays stopped", ""
+    if phase is Phase.IN_BOTH and _has_two_writers(state, name):
+        return "WRITES DATA IN BOTH", f"scale {name} to 0 in one cluster, now"
+    step = _NEXT[phase].format(stack=stack, name=name)
+    if phase is Phase.IN_NEITHER and any(map(is_live, state.swarm.tasks_of(name))):
+        return "stopping", step
+    return str(phase), step
 
 
 def _has_two_writers(state: State, name: str) -> bool:

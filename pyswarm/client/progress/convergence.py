@@ -42,10 +42,11 @@ class Convergence:
         return self._converged_at is not None
 
     def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
-        """`status` is the service's status, with slots. `now` is in seconds of a monotonic clock."""
+        """Return the progress. `status` must have slots. `now` is in seconds of a monotonic clock."""
         update = service.get("UpdateStatus") or {}
         earlier = (self.before.get("UpdateStatus") if self.before else None) or {}
-        state, phase, done, total = update.get("State", ""), status["Phase"], status["Done"], status["Total"]
+        state = update.get("State", "")
+        phase = status["Phase"]
         if phase in _PAUSED:
             return Report(error=f"{_PAUSED[phase]}: {status['UpdateFailure']}")
         if update.get("StartedAt") != earlier.get("StartedAt"):
@@ -54,26 +55,40 @@ class Convergence:
             return Report([Line("rollback", "rollback completed")], error=self._rollback_cause)
         if report := self._of_canary(service, status):
             return report
-        lines = [Line("rollback", update["Message"])] if state == "rollback_started" and update.get("Message") else []
-        if "Global" in service["Spec"]["Mode"] and not total:
+        lines = []
+        if state == "rollback_started" and update.get("Message"):
+            lines.append(Line("rollback", update["Message"]))
+        if "Global" in service["Spec"]["Mode"] and not status["Total"]:
             return Report([*lines, Line(OVERALL, "waiting for new tasks")])
-        is_rollback = state.startswith("rollback") and not (state == "rollback_completed" and update == earlier)
+        is_earlier_rollback = state == "rollback_completed" and update == earlier
+        is_rollback = state.startswith("rollback") and not is_earlier_rollback
         lines += _lines(service, status, is_rollback)
-        is_scaled = total != self._total and "Replicated" in service["Spec"]["Mode"]
-        self._total = total
-        if done != total:
-            self._failed = self._failed or (self.converged and not is_scaled)
+
+        verdict = self._verify(service, status, now)
+        lines += verdict.lines
+        if verdict.done and is_rollback:
+            lines.append(Line("rollback", "rollback completed"))
+        return Report(lines, done=verdict.done, error=verdict.error)
+
+    def _verify(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
+        """Report whether the desired number of tasks has run for the monitoring period."""
+        is_scaled = status["Total"] != self._total and "Replicated" in service["Spec"]["Mode"]
+        self._total = status["Total"]
+        if status["Done"] != status["Total"]:
+            if self.converged and not is_scaled:
+                self._failed = True
             self._converged_at = None
-            error = _final_failure(status) or self._rejections.error(status)
-            return Report([*lines, *([Line(VERIFY, "Detected task failure")] if self._failed else [])], error=error)
+            lines = [Line(VERIFY, "Detected task failure")] if self._failed else []
+            return Report(lines, error=_final_failure(status) or self._rejections.error(status))
+
         self._failed = False
-        self._converged_at = now if self._converged_at is None else self._converged_at
+        if self._converged_at is None:
+            self._converged_at = now
         remaining = 0 if self.is_stable else _monitor(service) - (now - self._converged_at)
-        if remaining > 0 or phase not in _SETTLED:
-            wait = f"Waiting {max(math.ceil(remaining), 1)} seconds to verify that tasks are stable..."
-            return Report([*lines, Line(VERIFY, wait)])
-        end = [Line(VERIFY, f"Service {self.reference} converged")]
-        return Report([*lines, *end, *([Line("rollback", "rollback completed")] if is_rollback else [])], done=True)
+        if remaining > 0 or status["Phase"] not in _SETTLED:
+            seconds = max(math.ceil(remaining), 1)
+            return Report([Line(VERIFY, f"Waiting {seconds} seconds to verify that tasks are stable...")])
+        return Report([Line(VERIFY, f"Service {self.reference} converged")], done=True)
 
     def _of_canary(self, service: api.Service, status: api.ServiceStatus) -> Report | None:
         """Return the report while a canary update runs, or if a user has ended it without its tasks."""

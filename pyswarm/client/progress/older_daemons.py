@@ -4,7 +4,7 @@ It is the only place in which a client judges tasks. Delete it when support for 
 """
 
 from collections.abc import Sequence
-from itertools import count
+from typing import NamedTuple
 
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.progress.report import ENDED
@@ -18,6 +18,15 @@ _PHASES = {
     "rollback_started": "rolling-back",
     "rollback_paused": "rollback-paused",
 }
+
+
+class _Counts(NamedTuple):
+    """Numbers of slots."""
+
+    total: int
+    done: int
+    active: int
+    abandoned: int
 
 
 def counts_from(service: api.Service) -> api.ServiceStatus:
@@ -35,39 +44,66 @@ def counts_from(service: api.Service) -> api.ServiceStatus:
 
 def status_from(service: api.Service, tasks: Sequence[api.Task], nodes: Sequence[api.Node]) -> api.ServiceStatus:
     """Return the fields of a status that waiting commands need. `tasks` are the service's up-to-date tasks."""
-    mode = mode_of(service["Spec"]["Mode"])
-    sizes = service["Spec"]["Mode"][mode] or {}
-    is_job, is_global = "JobStatus" in service, mode.startswith("Global")
+    is_job = "JobStatus" in service
+    is_global = mode_of(service["Spec"]["Mode"]).startswith("Global")
+    policy = service["Spec"].get("TaskTemplate", {}).get("RestartPolicy") or {}
+    may_end = is_job or policy.get("Condition") in ("none", "on-failure")
+
+    slots = []
+    done = 0
+    for number, history in enumerate(_tasks_by_slot(tasks, nodes, is_global), start=1):
+        is_done = _is_done(history[-1], is_job, may_end)
+        slots.append(_slot(number, history, is_done))
+        done += is_done
+    counts = _Counts(
+        total=len(slots) if is_global else _desired_slots(service, is_job),
+        done=done,
+        active=sum(slot["State"] not in ENDED for slot in slots),
+        abandoned=sum(slot["Abandoned"] for slot in slots),
+    )
+
+    update = service.get("UpdateStatus") or {}
+    phase = _PHASES.get(update.get("State", "")) or _phase_without_update(counts, is_job, is_global)
+    message = update.get("Message", "").removeprefix("rollback completed: ")
+    has_failed = phase.endswith("paused") or message.startswith("update rolled back")
+    return {
+        "Phase": phase,
+        "Done": counts.done,
+        "Total": counts.total,
+        "Active": counts.active,
+        "Abandoned": counts.abandoned,
+        "Slots": slots,
+        "UpdateFailure": message if has_failed else "",
+        "Awaits": message.partition("; waiting for ")[2],
+    }
+
+
+def _tasks_by_slot(tasks: Sequence[api.Task], nodes: Sequence[api.Node], is_global: bool) -> list[list[api.Task]]:
+    """Return the tasks of each slot that is not shut down, oldest first. A global service has a slot on each node."""
     lost = {node["ID"] for node in nodes if node["Status"]["State"] == "down" or _is_drained(node)}
     by_slot: dict[object, list[api.Task]] = {}
     for task in sorted(tasks, key=lambda task: (task.get("Slot", 0), seconds_of(task["CreatedAt"]))):
-        if task["DesiredState"] != "remove" and (task.get("NodeID") not in lost or _state(task) == "complete"):
-            by_slot.setdefault(task.get("NodeID") if is_global else task.get("Slot", 0), []).append(task)
-    policy = service["Spec"].get("TaskTemplate", {}).get("RestartPolicy") or {}
-    may_end = is_job or policy.get("Condition") in ("none", "on-failure")
-    current = [found for found in by_slot.values() if _state(found[-1]) != "shutdown"]
-    are_done = [_is_done(found[-1], is_job, may_end) for found in current]
-    slots = list(map(_slot, count(1), current, are_done))
-    done, active = sum(are_done), sum(slot["State"] not in ENDED for slot in slots)
-    total = len(slots) if is_global else sizes.get("TotalCompletions", 1) if is_job else sizes.get("Replicas", 1)
-    update = service.get("UpdateStatus") or {}
-    phase = _PHASES.get(update.get("State", ""))
-    abandoned = sum(slot["Abandoned"] for slot in slots)
-    if not phase and abandoned and done < total and not (is_job and active):
-        phase = "failed"
-    elif not phase:
-        phase = "starting" if done != total or (is_global and not slots) else "running" if active else "complete"
-    message = update.get("Message", "").removeprefix("rollback completed: ")
-    return {
-        "Phase": phase,
-        "Done": done,
-        "Total": total,
-        "Active": active,
-        "Abandoned": abandoned,
-        "Slots": slots,
-        "UpdateFailure": message if phase.endswith("paused") or message.startswith("update rolled back") else "",
-        "Awaits": message.partition("; waiting for ")[2],
-    }
+        is_lost = task.get("NodeID") in lost and _state(task) != "complete"
+        if task["DesiredState"] == "remove" or is_lost:
+            continue
+        slot = task.get("NodeID") if is_global else task.get("Slot", 0)
+        by_slot.setdefault(slot, []).append(task)
+    return [history for history in by_slot.values() if _state(history[-1]) != "shutdown"]
+
+
+def _desired_slots(service: api.Service, is_job: bool) -> int:
+    mode = service["Spec"]["Mode"]
+    sizes = mode[mode_of(mode)] or {}
+    return sizes.get("TotalCompletions", 1) if is_job else sizes.get("Replicas", 1)
+
+
+def _phase_without_update(counts: _Counts, is_job: bool, is_global: bool) -> str:
+    is_running_job = is_job and counts.active
+    if counts.abandoned and counts.done < counts.total and not is_running_job:
+        return "failed"
+    if counts.done != counts.total or (is_global and not counts.total):
+        return "starting"
+    return "running" if counts.active else "complete"
 
 
 def _is_done(task: api.Task, is_job: bool, may_end: bool) -> bool:
@@ -78,8 +114,10 @@ def _is_done(task: api.Task, is_job: bool, may_end: bool) -> bool:
 
 
 def _slot(number: int, tasks: Sequence[api.Task], is_done: bool) -> api.Slot:
-    task, errors = tasks[-1], [error for task in tasks if (error := task["Status"].get("Err"))]
-    state, is_wanted = _state(task), task["DesiredState"] != "shutdown"
+    task = tasks[-1]
+    errors = [other["Status"]["Err"] for other in tasks if other["Status"].get("Err")]
+    state = _state(task)
+    is_wanted = task["DesiredState"] != "shutdown"
     return {
         "Number": number,
         "NodeID": task.get("NodeID", ""),

@@ -203,13 +203,17 @@ class Conversion:
     def _first_content(
         self, folder: PurePosixPath, hidden: Collection[PurePosixPath], uses: Sequence[Use]
     ) -> tuple[dict[str, str], str]:
-        root, path = Path(folder), self._paths[folder]
+        root = Path(folder)
+        path = self._paths[folder]
         tree = self._scan(folder, hidden) if os.path.lexists(root) else empty_folder(root)
-        labels = {CONTENT_LABEL: tree.fingerprint()} if len(tree.entries) > 1 else {}
-        filled = f"filled once from {path} ({_amount(tree)}); to deploy later changes too, add `:ro`"
-        meaning = filled if labels else "which starts empty"
-        for use in (use for use in uses if use.read_only):
-            tree = tree.with_mount_points(self._mount_points(use, folder))
+        labels = {}
+        meaning = "which starts empty"
+        if len(tree.entries) > 1:
+            labels[CONTENT_LABEL] = tree.fingerprint()
+            meaning = f"filled once from {path} ({_amount(tree)}); to deploy later changes too, add `:ro`"
+        for use in uses:
+            if use.read_only:
+                tree = tree.with_mount_points(self._mount_points(use, folder))
         if tree != empty_folder(root):
             labels[FILES_LABEL] = self._archive(path, tree).reference
         return labels, meaning

@@ -79,7 +79,8 @@ def cause_of(cause: api.ReleaseCause) -> str:
 
 def ending(release: api.Release) -> Iterator[str]:
     """Yield the lines that say how a release has ended, and which state the stack has."""
-    stack, name = release["Stack"], f"Release {release['Number']}"
+    stack = release["Stack"]
+    name = f"Release {release['Number']}"
     if release["State"] == State.SUCCEEDED:
         seconds = round(seconds_of(release["EndedAt"]) - seconds_of(release["CreatedAt"]))
         yield f"{name} succeeded in {format_duration(seconds * SECOND)}"
@@ -92,7 +93,8 @@ def ending(release: api.Release) -> Iterator[str]:
             yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
     if release["State"] == State.REVERTED:
         verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
-        yield f"{name} was {verb}" + (f": release {release['Previous']} serves" if release.get("Previous") else "")
+        serving = f": release {release['Previous']} serves" if release.get("Previous") else ""
+        yield f"{name} was {verb}{serving}"
         return
     if failure := release.get("RevertCause"):
         yield f"The revert has failed too: {cause_of(failure)}"

@@ -28,15 +28,33 @@ def schedule_line(service: api.Service) -> str:
 def replicas_remark(service: api.Service) -> str:
     """Return what `service ls` shows after the number of tasks; an empty string for an ordinary service."""
     if cron := service.get("Cron"):
-        last = f"last run {_result(cron['Run'])}" if "Run" in cron else "no run yet"
-        upcoming = f"next {zoned_time(cron['NextTimes'][0], cron['Timezone'])}" if cron["NextTimes"] else "paused"
-        return f"{'running' if _is_running(cron) else last}, {upcoming}"
+        return f"{_last_run(cron)}, {_next_run(cron)}"
     if autoscale := service.get("Autoscale"):
-        step = autoscale.get("LastStep")
-        last = f", last step {step['From']} -> {step['To']}" if step else ""
-        return f"autoscale {autoscale['Minimum']}-{autoscale['Maximum']}{last}"
-    main = main_of(service["Spec"])
-    return main and f"sidecar of {main}"
+        return _autoscale_remark(autoscale)
+    if main := main_of(service["Spec"]):
+        return f"sidecar of {main}"
+    return ""
+
+
+def _last_run(cron: api.Cron) -> str:
+    if _is_running(cron):
+        return "running"
+    if "Run" in cron:
+        return f"last run {_result(cron['Run'])}"
+    return "no run yet"
+
+
+def _next_run(cron: api.Cron) -> str:
+    if not cron["NextTimes"]:
+        return "paused"
+    return f"next {zoned_time(cron['NextTimes'][0], cron['Timezone'])}"
+
+
+def _autoscale_remark(autoscale: api.Autoscale) -> str:
+    text = f"autoscale {autoscale['Minimum']}-{autoscale['Maximum']}"
+    if step := autoscale.get("LastStep"):
+        text += f", last step {step['From']} -> {step['To']}"
+    return text
 
 
 def pretty_workload(service: api.Service, sidecars: Sequence[str], now: float) -> Iterator[str]:

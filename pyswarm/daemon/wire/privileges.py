@@ -14,12 +14,14 @@ def read_privileges(fields: Fields | None) -> Privileges | None:
     if fields is None:
         return None
     fields.refuse("CredentialSpec")
-    selinux, seccomp, apparmor = fields.child("SELinuxContext"), fields.child("Seccomp"), fields.child("AppArmor")
+    selinux = fields.child("SELinuxContext")
+    seccomp = fields.child("Seccomp")
+    apparmor = fields.child("AppArmor")
     return Privileges(
         selinux=_read_selinux(selinux) if selinux else None,
-        seccomp=seccomp.text("Mode") or "default" if seccomp else "",
+        seccomp=_read_mode(seccomp),
         seccomp_profile=_read_profile(seccomp) if seccomp else b"",
-        apparmor=apparmor.text("Mode") or "default" if apparmor else "",
+        apparmor=_read_mode(apparmor),
         no_new_privileges=fields.flag("NoNewPrivileges"),
     )
 
@@ -45,6 +47,12 @@ def show_privileges(privileges: Privileges) -> api.Privileges:
         ),
         "NoNewPrivileges": privileges.no_new_privileges,
     }
+
+
+def _read_mode(fields: Fields | None) -> str:
+    if fields is None:
+        return ""
+    return fields.text("Mode") or "default"
 
 
 def _read_selinux(fields: Fields) -> SELinuxContext:

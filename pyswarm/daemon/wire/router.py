@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from core.model import AcmeSettings, RouterSpec
+from core.model import AcmeAccount, AcmeSettings, RouterSpec
 from manager.routing.image import build_of, default_image
 from manager.routing.router_keeper import failed_upgrade, problem_of
 from manager.routing.settings import router_of, router_service
@@ -52,25 +52,23 @@ def changed_settings(spec: RouterSpec, fields: Fields) -> RouterSpec:
 
 
 def show_router(view: View) -> api.Router:
-    router, service, image = router_of(view), router_service(view), default_image(view)
-    account = router.acme_account
+    router = router_of(view)
+    service = router_service(view)
+    image = default_image(view)
     return {
         **show_meta(router.id, router.meta),
         "Spec": _shown(router.spec, _SETTINGS) | {"ACME": _shown(router.spec.acme, _ACME)},
         "ServiceID": service.id if service is not None else "",
         "Replicas": service.spec.replicas if service is not None else 0,
         "DefaultImage": {"Reference": router.default_image, "HAProxy": build_of(image).version} if image else None,
-        "ACMEAccount": {
-            "Directory": account.directory,
-            "URL": account.url,
-            "Email": account.email,
-            "TermsURL": account.terms_url,
-        }
-        if account
-        else None,
+        "ACMEAccount": _show_account(router.acme_account) if router.acme_account else None,
         "IsImageGivenUp": bool(failed_upgrade(view)),
         "Problem": problem_of(view) or failed_upgrade(view),
     }
+
+
+def _show_account(account: AcmeAccount) -> api.AcmeAccount:
+    return {"Directory": account.directory, "URL": account.url, "Email": account.email, "TermsURL": account.terms_url}
 
 
 def _changed(settings: S, names: Mapping[str, str], fields: Fields) -> S:

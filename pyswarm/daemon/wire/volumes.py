@@ -9,6 +9,7 @@ from core.model import (
     Availability,
     BackupTarget,
     BackupTargetSpec,
+    DataLeft,
     LocalState,
     LocalVolume,
     Node,
@@ -19,7 +20,7 @@ from core.model import (
     VolumeRuns,
     VolumeTransfer,
 )
-from core.settings.volumes import settings_of
+from core.settings.volumes import BackupPlan, StandbyPlan, settings_of
 from manager.queries import bindings
 from manager.queries.nodes import name_of_node
 from manager.state.store import View
@@ -66,7 +67,8 @@ def read_command(action: VolumeAction, name: str, body: object) -> VolumeCommand
 
 
 def show_volume(view: View, volume: Volume, now: int) -> api.Volume:
-    name, home, left = volume.spec.name, view.node(volume.node_id), volume.left
+    name = volume.spec.name
+    home = view.node(volume.node_id)
     local = _local(home, name)
     return {
         **show_meta(volume.id, volume.meta),
@@ -82,21 +84,11 @@ def show_volume(view: View, volume: Volume, now: int) -> api.Volume:
         "Removing": volume.removed or bool(volume.removals),
         "RemovalError": volume.removal_error,
         **omit_none(
-            Left={"Hostname": left.hostname, **omit_zero(At=optional_time(left.at)), "Reason": left.reason}
-            if left
-            else None,
+            Left=_show_departure(volume.left) if volume.left else None,
             Transfer=_show_transfer(view, volume, volume.transfer) if volume.transfer else None,
         ),
         **_show_schedules(view, volume, now),
-        "Snapshots": [
-            {
-                "ID": item.id,
-                **omit_zero(At=optional_time(item.at)),
-                "Size": item.size,
-                "Current": item.tag == volume.data_tag,
-            }
-            for item in volume.snapshots
-        ],
+        "Snapshots": list(_show_snapshots(volume)),
         "Copies": [copy for node in view.find(Node, "volume", name) for copy in _show_copies(view, volume, node)],
     }
 
@@ -116,6 +108,20 @@ def _show_place(view: View, volume: Volume, is_bound: bool) -> api.VolumePlace:
     }
 
 
+def _show_departure(left: DataLeft) -> api.Departure:
+    return {"Hostname": left.hostname, **omit_zero(At=optional_time(left.at)), "Reason": left.reason}
+
+
+def _show_snapshots(volume: Volume) -> Iterator[api.Snapshot]:
+    for item in volume.snapshots:
+        yield {
+            "ID": item.id,
+            **omit_zero(At=optional_time(item.at)),
+            "Size": item.size,
+            "Current": item.tag == volume.data_tag,
+        }
+
+
 def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.Transfer:
     progress, is_installing = transfers.progress_of(view, volume), transfers.is_installing(volume)
     return {
@@ -133,23 +139,39 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.
 
 def _show_schedules(view: View, volume: Volume, now: int) -> api.Schedules:
     """Return `Backup` and `Standby`, each if it is scheduled or has run. `Every` is 0 if it is not scheduled."""
-    settings, shown = settings_of(volume.labels), api.Schedules()
-    if (backup := settings.backup) is not None or volume.backup.place:
-        target = backup.target if backup else volume.backup.place
-        timing: api.BackupProgress = {}
-        if backup is not None and (schedule := backup.schedule) is not None:
-            upcoming = optional_time(next_time(volume.backup, schedule, now))
-            timing = {"Schedule": backup.cron, "Timezone": backup.timezone, **omit_zero(NextAt=upcoming)}
-        shown["Backup"] = {"Target": target, **_show_runs(volume.backup, backup, now), **timing}
-        if volume.backup.run_id:
-            progress = backup_status(view, volume)
-            shown["Backup"] |= {"Copied": progress.copied, "Total": progress.total}
-        if volume.snapshots:
-            shown["Backup"]["Check"] = _show_check(view, volume)
-    if (standby := settings.standby) is not None or volume.standby.place:
-        host = name_of_node(view, volume.standby.place or (standby.node if standby else ""), volume.standby.hostname)
-        shown["Standby"] = {"Hostname": host, **_show_runs(volume.standby, standby, now)}
+    settings = settings_of(volume.labels)
+    shown = api.Schedules()
+    if settings.backup is not None or volume.backup.place:
+        shown["Backup"] = _show_backup(view, volume, settings.backup, now)
+    if settings.standby is not None or volume.standby.place:
+        shown["Standby"] = _show_standby(view, volume, settings.standby, now)
     return shown
+
+
+def _show_backup(view: View, volume: Volume, plan: BackupPlan | None, now: int) -> api.Backup:
+    target = plan.target if plan else volume.backup.place
+    shown: api.Backup = {"Target": target, **_show_runs(volume.backup, plan, now), **_show_timing(volume, plan, now)}
+    if volume.backup.run_id:
+        progress = backup_status(view, volume)
+        shown["Copied"] = progress.copied
+        shown["Total"] = progress.total
+    if volume.snapshots:
+        shown["Check"] = _show_check(view, volume)
+    return shown
+
+
+def _show_timing(volume: Volume, plan: BackupPlan | None, now: int) -> api.BackupProgress:
+    """Return the fields of a backup that has a cron schedule."""
+    if plan is None or (schedule := plan.schedule) is None:
+        return {}
+    upcoming = optional_time(next_time(volume.backup, schedule, now))
+    return {"Schedule": plan.cron, "Timezone": plan.timezone, **omit_zero(NextAt=upcoming)}
+
+
+def _show_standby(view: View, volume: Volume, plan: StandbyPlan | None, now: int) -> api.Standby:
+    planned_node = plan.node if plan else ""
+    host = name_of_node(view, volume.standby.place or planned_node, volume.standby.hostname)
+    return {"Hostname": host, **_show_runs(volume.standby, plan, now)}
 
 
 def _show_check(view: View, volume: Volume) -> api.BackupCheck:

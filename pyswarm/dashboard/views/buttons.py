@@ -31,7 +31,6 @@ def digest(spec: object) -> str:
 
 def service_buttons(service: api.Service, has_terminal: bool = False) -> View:
     """Return the buttons for a service. A button with the key `field` asks the user for a value."""
-    mode: api.Mode = service["Spec"]["Mode"]
     image = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].partition("@")[0]
     buttons: list[View] = [
         _shell(service["Spec"]["Name"], has_terminal),
@@ -43,15 +42,26 @@ def service_buttons(service: api.Service, has_terminal: bool = False) -> View:
         {"name": "rebalance", "text": "Rebalance"},
         {"name": "remove", "text": "Remove"},
     ]
-    left_out = set() if "Replicated" in mode and not main_of(service["Spec"]) else {"scale", "rebalance"}
-    left_out |= {"restart"} if "Cron" in service else set()
-    left_out |= {"shell"} if is_between_runs(service) else set()
-    left_out |= set() if service.get("PreviousSpec") else {"rollback"}
-    left_out |= set() if service.get("Canary") else {"promote"}
+    left_out = _inapplicable_buttons(service)
     if service["Spec"]["Name"] == ROUTER_NAME:
         buttons = buttons[:1]  # only `pyswarm router update` changes the router
     shown = [button for button in buttons if button["name"] not in left_out]
     return _with_target("services", service["Spec"]["Name"], service, shown)
+
+
+def _inapplicable_buttons(service: api.Service) -> set[str]:
+    names = set()
+    if "Replicated" not in service["Spec"]["Mode"] or main_of(service["Spec"]):
+        names |= {"scale", "rebalance"}
+    if "Cron" in service:
+        names.add("restart")
+    if is_between_runs(service):
+        names.add("shell")
+    if not service.get("PreviousSpec"):
+        names.add("rollback")
+    if not service.get("Canary"):
+        names.add("promote")
+    return names
 
 
 def _count_buttons(service: api.Service) -> list[View]:

@@ -95,19 +95,29 @@ def _owner(finding: api.Finding) -> tuple[str, str]:
 
 def _show(context: Context, name: str, to: str, findings: Sequence[api.Finding]) -> View:
     """Return one item for the browser. On the page of the object itself, leave out the name."""
-    first, is_named = findings[0], to != link(*context.page.path)
+    first = findings[0]
+    is_named = to != link(*context.page.path)
     tone: Tone = "bad" if first["Severity"] == ERROR else "busy"
-    if first["Subject"]["Type"] == "image" and (more := len(findings) - 1):  # a node that is down affects most images
-        findings = [first, {"Code": "image", "Message": f"{more} more {'lacks' if more == 1 else 'lack'} copies"}]
+    findings = _with_images_counted(findings)
+    lines = [line for finding in findings for line in _lines(context.cluster, finding)]
     return {
         "key": f"{name} {to}",
         "title": cell(name, to=to, tone=tone) if is_named else "",
         **with_commands(first["Message"]),
         "tone": tone,
-        "reasons": [line for finding in findings for line in _lines(context.cluster, finding)][1:],
+        "reasons": lines[1:],  # the first line is the message
         "details": "\n".join(line for finding in findings for line in finding.get("Details", ())),
         "logs": link("service", name, "logs") if is_named and to == link("service", name) else "",
     }
+
+
+def _with_images_counted(findings: Sequence[api.Finding]) -> Sequence[api.Finding]:
+    """Keep the first finding about images and count the others, because a node that is down affects most images."""
+    first, *others = findings
+    if first["Subject"]["Type"] != "image" or not others:
+        return findings
+    verb = "lacks" if len(others) == 1 else "lack"
+    return [first, {"Code": "image", "Message": f"{len(others)} more {verb} copies"}]
 
 
 def _lines(cluster: Cluster, finding: api.Finding) -> Iterable[View]:

@@ -59,7 +59,22 @@ def routes_tables(context: Context, services: Iterable[api.Service]) -> list[Vie
     known = routes_by_service(context.cluster)
     rows = [route for service in services for route in known.get(service["ID"], ())]
     rows.sort(key=lambda route: (route["Answers"], natural_sort_key(route["Key"])))
-    traffic = {(item["ServiceID"], item["Route"]): item for item in context.cluster.response(_TRAFFIC) or ()}
+    columns: list[Column[api.Route]] = [
+        Column("Route", _link, lambda route: natural_sort_key(route["Key"]), is_long=True)
+    ]
+    if context.page.path[:1] != ("service",):
+        columns.append(Column("Service", _service, lambda route: natural_sort_key(route["ServiceName"]), is_minor=True))
+    columns += _traffic_columns(context.cluster)
+    columns += [
+        Column("Certificate", lambda route: _certificate(route, context.now), _expiry, is_minor=True),
+        Column("Status", _status, lambda route: route["Answers"]),
+    ]
+    shown = table(context.page, columns, rows, lambda route: f"{route['ServiceID']} {route['Key']}", title="Routes")
+    return [shown] if rows else []
+
+
+def _traffic_columns(cluster: Cluster) -> list[Column[api.Route]]:
+    traffic = {(item["ServiceID"], item["Route"]): item for item in cluster.response(_TRAFFIC) or ()}
 
     def figure(
         title: str, field: _Figure, text: Callable[[api.Traffic], str], is_minor: bool = True
@@ -69,23 +84,17 @@ def routes_tables(context: Context, services: Iterable[api.Service]) -> list[Vie
             return text(found) if found else ""
 
         def order(route: api.Route) -> float:
-            return found[field] if (found := traffic.get((route["ServiceID"], route["Key"]))) else 0
+            found = traffic.get((route["ServiceID"], route["Key"]))
+            return found[field] if found else 0
 
         return Column(title, show, order, is_number=True, is_minor=is_minor)
 
-    service = Column("Service", _service, lambda route: natural_sort_key(route["ServiceName"]), is_minor=True)
-    columns: list[Column[api.Route]] = [
-        Column("Route", _link, lambda route: natural_sort_key(route["Key"]), is_long=True),
-        *([] if context.page.path[:1] == ("service",) else [service]),
+    return [
         figure("Requests/min", "Requests", lambda item: f"{item['Requests']:,}", is_minor=False),
         figure("4xx", "ClientErrors", lambda item: error_text(item, "ClientErrors")),
         figure("5xx", "ServerErrors", lambda item: error_text(item, "ServerErrors")),
         figure("Latency", "Latency", latency_text),
-        Column("Certificate", lambda route: _certificate(route, context.now), _expiry, is_minor=True),
-        Column("Status", _status, lambda route: route["Answers"]),
     ]
-    shown = table(context.page, columns, rows, lambda route: f"{route['ServiceID']} {route['Key']}", title="Routes")
-    return [shown] if rows else []
 
 
 def _link(route: api.Route) -> View:

@@ -56,27 +56,32 @@ def settings_table(context: Context, service: api.Service) -> View:
     variables and of options for drivers.
     """
     names = context.cluster.network_names
-    spec, previous = service["Spec"], service.get("PreviousSpec")
+    spec = service["Spec"]
+    previous = service.get("PreviousSpec")
     changed = {change.field: change for change in _changes(previous, spec, names)} if previous else {}
     present = [item for item in _changes(_EMPTY_SPEC, spec, names) if item.field not in changed]
     present.sort(key=lambda item: _name(item.field))
 
-    def show(change: FieldChange, value: object, tone: Tone = "") -> Cell:
-        lines = _lines(change.field, _hide(change.field, value) if context.is_read_only else value)
-        cells = [cell(line, tone=tone) if tone else line for line in lines]
-        return cells[0] if len(cells) == 1 else {"list": cells}
-
     def before(change: FieldChange) -> Cell:
         if change.field not in changed:
             return ""
-        return show(change, _HIDDEN if change.is_private and change.before is not None else change.before, "busy")
+        is_hidden = change.is_private and change.before is not None
+        return _value_cell(context, change.field, _HIDDEN if is_hidden else change.before, "busy")
 
     columns: list[Column[FieldChange]] = [
         Column("Setting", lambda change: _name(change.field), is_long=True),
-        Column("Value", lambda change: show(change, change.after), is_long=True),
-        *([Column("Before the last update", before)] if changed else []),
+        Column("Value", lambda change: _value_cell(context, change.field, change.after), is_long=True),
     ]
+    if changed:
+        columns.append(Column("Before the last update", before))
     return table(context.page, columns, [*changed.values(), *present], lambda change: change.field, title="")
+
+
+def _value_cell(context: Context, path: str, value: object, tone: Tone = "") -> Cell:
+    if context.is_read_only:
+        value = _hide(path, value)
+    cells = [cell(line, tone=tone) if tone else line for line in _lines(path, value)]
+    return cells[0] if len(cells) == 1 else {"list": cells}
 
 
 def difference(before: api.ServiceSpec, after: api.ServiceSpec, network_names: Mapping[str, str]) -> str:

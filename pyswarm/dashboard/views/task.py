@@ -70,10 +70,12 @@ def task_page(context: Context) -> View:
 
 
 def _facts(cluster: Cluster, task: api.ShortTask) -> list[View]:
-    status, node = task["Status"], node_name(cluster.nodes, task.get("NodeID", ""))
+    status = task["Status"]
+    node = node_name(cluster.nodes, task.get("NodeID", ""))
     container = status.get("ContainerStatus") or {}
     service = cluster.services.get(task["ServiceID"])
     name = service["Spec"]["Name"] if service else ""
+    has_exited = status["State"] not in LIVE and bool(container)
     return facts(
         State=show_state(cluster, task),
         Since=age(state_since(cluster, task)),
@@ -83,7 +85,7 @@ def _facts(cluster: Cluster, task: api.ShortTask) -> list[View]:
         Image=short_image_name(task["Image"]),
         Ports=task_ports(cluster, task),
         Container=short_id(container.get("ContainerID", "")),
-        Exit_code="" if status["State"] in LIVE or not container else str(container.get("ExitCode", 0)),
+        Exit_code=str(container.get("ExitCode", 0)) if has_exited else "",
         Created=age(seconds_of(task["CreatedAt"])),
     )
 

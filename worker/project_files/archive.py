@@ -32,24 +32,35 @@ def unpack(archive: Path, folder: Path, root: tuple[int, int]) -> None:
         raise TaskError(f"the archive is invalid: {error}") from None
 
 
+def _read_entries(tar: tarfile.TarFile) -> list[tarfile.TarInfo]:
+    """Return the entries, with the root first. Raises ValueError as soon as a limit is exceeded."""
+    entries = []
+    size = 0
+    for entry in tar:
+        if len(_encoded(entry.name)) > MAX_NAME:
+            raise ValueError(f"the path {entry.name[:200]!r} is too long")
+        if not (entry.isreg() or entry.isdir() or entry.issym()) or min(entry.size, entry.uid, entry.gid) < 0:
+            raise ValueError(f"{entry.name!r} is no file, folder or symbolic link")
+        entries.append(entry)
+        size += entry.size
+        if size > MAX_BYTES or len(entries) > MAX_ENTRIES:
+            raise ValueError(f"it has more than {format_size(MAX_BYTES)} or {MAX_ENTRIES} files")
+    # With Python 3.12 or later, clients up to 0.4.0 put names such as `(auth)` before the root.
+    return sorted(entries, key=lambda entry: entry.name != ROOT)
+
+
 def _checked_entries(tar: tarfile.TarFile) -> list[tarfile.TarInfo]:
     """Return the entries. Each follows its folder, and has a name of its own. Raises ValueError."""
     entries: dict[str, tarfile.TarInfo] = {}
-    size = 0
-    for entry in tar:
+    for entry in _read_entries(tar):
         parent, _, name = entry.name.rpartition("/")
         if entries:
             is_placed = parent in entries and entries[parent].isdir() and name not in ("", ".", "..")
         else:
             is_placed = entry.name == ROOT and not entry.issym()
-        if not is_placed or entry.name in entries or len(_encoded(entry.name)) > MAX_NAME:
+        if not is_placed or entry.name in entries:
             raise ValueError(f"the path {entry.name[:200]!r} is not allowed")
-        if not (entry.isreg() or entry.isdir() or entry.issym()) or min(entry.size, entry.uid, entry.gid) < 0:
-            raise ValueError(f"{entry.name!r} is no file, folder or symbolic link")
         entries[entry.name] = entry
-        size += entry.size
-        if size > MAX_BYTES or len(entries) > MAX_ENTRIES:
-            raise ValueError(f"it has more than {format_size(MAX_BYTES)} or {MAX_ENTRIES} files")
     if not entries:
         raise ValueError("it is empty")
     return list(entries.values())

@@ -64,7 +64,7 @@ class Tree(NamedTuple):
             for name in (point, *point.parents):
                 mode = stat.S_IFDIR | 0o755 if is_folder or name != point else stat.S_IFREG | 0o644
                 entries.setdefault(name, Entry(name, mode))
-        return self._replace(entries=[entries[name] for name in sorted(entries)])
+        return self._replace(entries=_in_order(entries.values()))
 
     def chunks(self) -> Iterator[bytes]:
         """Yield the archive."""
@@ -113,7 +113,7 @@ def scan(root: Path, hidden: Iterable[PurePosixPath] = ()) -> Tree:
             raise ResourceExhausted(f"it has more than {limit}, the limit for one mount")
         if len(os.fsencode(ROOT / name)) > MAX_NAME:
             raise ResourceExhausted(f"the path {str(name)[:80]}... in it is too long")
-    return Tree(root, sorted(entries), sorted(skipped))
+    return Tree(root, _in_order(entries), sorted(skipped))
 
 
 def empty_folder(root: Path) -> Tree:
@@ -134,6 +134,11 @@ def measure(chunks: Iterable[bytes]) -> tuple[str, int]:
         content.update(chunk)
         size += len(chunk)
     return f"sha256:{content.hexdigest()}", size
+
+
+def _in_order(entries: Iterable[Entry]) -> list[Entry]:
+    """Sort by the parts of the names. The order of paths themselves differs between versions of Python."""
+    return sorted(entries, key=lambda entry: entry.name.parts)
 
 
 def _owner(status: os.stat_result) -> tuple[int, int]:

@@ -70,6 +70,27 @@ def test_node_gets_names_modes_links_and_empty_folders(tmp_path):
     assert (content / "plain").stat().st_mtime >= folder.stat().st_mtime  # else a web server's ETag would never change
 
 
+def web_project(folder: Path) -> Path:
+    """Return a project with names that sort before a dot, and before a slash."""
+    project(folder, (*NAMES, "+page.svelte", "sub-folder", "sub.txt"))
+    project(folder / "(auth)", ["+page.svelte"])
+    return folder
+
+
+def test_node_unpacks_an_archive_whose_root_is_not_first(tmp_path):
+    """Version 0.4.0 stored this order if the client had Python 3.12 or later."""
+    tree = scan(web_project(tmp_path / "project")).portable()
+    entries = sorted(tree.entries, key=lambda entry: str(entry.name).split("/"))
+    assert entries[0].name.parts
+    content = unpacked(b"".join(Tree(tree.root, entries).chunks()), tmp_path)
+    assert described(content) == described(tree.root)
+
+
+def test_digest_is_that_of_version_0_4_with_python_3_11(tmp_path):
+    known = "sha256:4668b89b457dc8fe6f7c60fcca780dd77e19813faa30ae530ed39414d810f43b"
+    assert digest(web_project(tmp_path / "project"), "(auth)/cache", "#data") == known
+
+
 def test_single_file_is_reached_through_a_link(tmp_path):
     (tmp_path / "file").write_text("text")
     (tmp_path / "file").chmod(0o644)

@@ -1,6 +1,7 @@
-"""The small image that every test host has: pulled from a registry, or built from Debian's static busybox."""
+"""The small image that every test host has: built from this machine's busybox, or else pulled from a registry."""
 
 import io
+import re
 import subprocess
 import tarfile
 from pathlib import Path
@@ -13,7 +14,9 @@ FULL_NAME = f"docker.io/library/{IMAGE}"
 
 
 def saved_by_engine(image: str = IMAGE) -> bytes | None:
-    """Return the output of `docker save`, or None if this machine's Docker Engine cannot get the image."""
+    """Return the output of `docker save`, or None to build the image from this machine's busybox instead."""
+    if BUSYBOX.exists():
+        return None
     if _docker("image", "inspect", image) is None and _docker("pull", "-q", image) is None:
         return None
     return _docker("save", image)
@@ -30,6 +33,8 @@ def built_from_busybox() -> bytes:
             entry.type, entry.mode = tarfile.DIRTYPE, 0o1777 if folder == "tmp" else 0o755
             tar.addfile(entry)
         tar.add(BUSYBOX.resolve(), "bin/busybox")
+        for library in _libraries():
+            tar.add(library.resolve(), library.relative_to("/"))
         for applet in run(str(BUSYBOX), "--list").split():
             if applet != "busybox":
                 link = tarfile.TarInfo(f"bin/{applet}")
@@ -40,6 +45,12 @@ def built_from_busybox() -> bytes:
             entry.size = len(text)
             tar.addfile(entry, io.BytesIO(text.encode()))
     return buffer.getvalue()
+
+
+def _libraries() -> list[Path]:
+    """Return the shared libraries of busybox. Debian's package busybox has some, and busybox-static has none."""
+    listing = run("ldd", str(BUSYBOX), check=False)
+    return [Path(path) for path in re.findall(r"(/\S+) \(0x", listing)]
 
 
 def _docker(*arguments: str) -> bytes | None:

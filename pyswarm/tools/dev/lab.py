@@ -170,7 +170,7 @@ def _check_chosen_hosts(chosen: set[str], names: list[str], purpose: str) -> Non
 
 def _load_image(hosts: list[Host], report: Callable[[str], None]) -> None:
     saved = image.saved_by_engine()
-    origin = "" if saved else ", built from busybox-static,"
+    origin = "" if saved else ", built from this machine's busybox,"
     report(f"loading {image.IMAGE}{origin} into every host")
     for host in hosts:
         if not host.native:

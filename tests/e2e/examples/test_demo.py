@@ -1,6 +1,7 @@
 """Tests the demo, which creates a cluster of five hosts and sends requests to it."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -11,11 +12,12 @@ import pytest
 
 from pyswarm.tools.dev import Lab, LabError
 from tests.support.lab.cluster import NUMBER
+from tests.support.lab.images import EXAMPLES
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
 NAME = f"psdem{NUMBER}"
-DEMO = [sys.executable, "-m", "pyswarm.tools.dev.demo"]
+DEMO = [sys.executable, "-m", "pyswarm.tools.dev.demo", str(EXAMPLES / "hello")]
 
 
 @pytest.fixture
@@ -35,12 +37,17 @@ def remaining_hosts() -> list[str]:
     return [name for name in os.listdir("/run/netns") if name.startswith(f"{NAME}-")]
 
 
-def test_demo_replaces_earlier_hosts(environment: dict[str, str]) -> None:
+def test_demo_replaces_earlier_hosts_and_survives_a_broken_release(environment: dict[str, str]) -> None:
     earlier = ["up", "--managers", "1", "--workers", "0"]
     subprocess.run([sys.executable, "-m", "pyswarm", "dev", *earlier], env=environment, check=True, capture_output=True)
     done = subprocess.run(DEMO, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
-    assert done.stderr.count("answered with") == 5
+    output = done.stdout + done.stderr
+    assert output.count("answered with") == 10
+    assert output.count("answered with <h1>Hello from pyswarm</h1>") == 5
+    assert "Release 2 was reverted: release 1 serves" in output
+    assert re.search(r"demo: 0 of [1-9]\d+ requests failed", output)
+    assert "registry" not in output
     assert "to take it down" in done.stderr
     status = subprocess.run(
         [sys.executable, "-m", "pyswarm", "dev", "status"], env=environment, capture_output=True, text=True, check=True

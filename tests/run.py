@@ -1,12 +1,11 @@
-"""Run pytest, then repeat each failed test once, alone.
+"""Run pytest with the project's plugins.
 
-Usage: python -m tests.run [--tries-used=N] [--first-try-counts] [--progress=FILE] [pytest arguments]
+Usage: python -m tests.run [--second-tries] [--progress=FILE] [pytest arguments]
 
-The run succeeds if every failed test passes at its second try. These tests are listed at the end, because each failure
-needs an explanation. After more than MAX_SECOND_TRIES failures there are no second tries, and the run fails. Failures
-do not count if the kernel reported a stall of the machine during the test: on a virtual machine, a stall can last for
-minutes, and then the tests of all workers fail. N is the number of second tries in an earlier part of the same run.
-With --first-try-counts, the run also fails if a test passes only at its second try.
+With --second-tries, each failed test runs once more, alone, and the run succeeds if all pass then. These tests are
+listed at the end, because each failure needs an explanation. After more than MAX_SECOND_TRIES failures there are no
+second tries. Failures do not count if the kernel reported a stall of the machine during the test: on a virtual machine,
+a stall can last for minutes, and then the tests of all workers fail.
 With --progress, a parallel run continues an interrupted run that wrote FILE. It fails if a test failed in that run."""
 
 import argparse
@@ -86,8 +85,7 @@ class Failures:
 def main(arguments: list[str]) -> int:
     """Run pytest with `arguments`, and return the exit code after the second tries."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-    parser.add_argument("--tries-used", type=int, default=0)
-    parser.add_argument("--first-try-counts", action="store_true")
+    parser.add_argument("--second-tries", action="store_true")
     parser.add_argument("--progress", type=Path)
     options, arguments = parser.parse_known_args(arguments)
     if options.progress is None:
@@ -104,24 +102,25 @@ def main(arguments: list[str]) -> int:
 
 
 def _run(arguments: list[str], options: argparse.Namespace, *plugins: object) -> int:
-    allowed = MAX_SECOND_TRIES - options.tries_used
     failures, stalls = Failures(), Stalls()
     with suppress(OSError):  # only root may read the kernel's log
         log = KERNEL_LOG.open("rb", buffering=0)
         log.seek(0, os.SEEK_END)
         threading.Thread(target=stalls.follow, args=(log,), daemon=True).start()
     exit_code = int(pytest.main(["-p", "tests.strict", "-p", "tests.schedule", *arguments], [failures, *plugins]))
+    if not options.second_tries:
+        return exit_code
     if exit_code != pytest.ExitCode.TESTS_FAILED or failures.is_final or not failures.tests:
         return exit_code
     counted = sum(not stalls.overlap(report) for report in failures.tests.values())
-    limit = MAX_AFTER_STALLS if counted <= allowed else allowed
+    limit = MAX_AFTER_STALLS if counted <= MAX_SECOND_TRIES else MAX_SECOND_TRIES
     if len(failures.tests) > limit:
         print(f"{len(failures.tests)} tests failed. No second tries after more than {limit} failures.")
         return exit_code
     failed_twice = [test for test in failures.tests if not _passes_alone(test)]
     for test in failures.tests:
         print(f"{'failed twice' if test in failed_twice else 'passed at the second try'}: {test}")
-    return exit_code if failed_twice or options.first_try_counts else 0
+    return exit_code if failed_twice else 0
 
 
 def _passes_alone(test: str) -> bool:

@@ -2,11 +2,14 @@
 
 Tests on the lab's hosts mostly wait, and all other tests mostly compute. So half of the workers begin with the former,
 and half with the latter. Otherwise the lab tests would run last, and all workers would wait at the same time.
+In each half, the slowest files run first, so that no worker still runs one when the others have ended.
 """
 
+import json
 from collections import Counter
 from collections.abc import Iterator
 from itertools import chain
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -15,86 +18,63 @@ from tests.progress import file_of
 
 _SLOW_SECONDS = 20
 _LAB = "tests/e2e/"
-_SHARED = "all other files that use the shared cluster"
-FIRST = (
-    "tests/e2e/power/test_random_cuts.py",
-    "tests/e2e/remote/test_first_screen.py",
-    "tests/e2e/migration/test_ports.py",
-    "tests/e2e/native/test_emulated_debian.py",
-    "tests/e2e/examples/test_examples.py",
-    "tests/e2e/examples/test_guides.py",
-    "tests/e2e/cluster/test_recovery.py",
-    "tests/e2e/teams/test_main_path.py",
-    # These files share a cluster, and the first one creates it. They follow one another, because a file with hosts of
-    # its own removes the shared cluster.
-    "tests/e2e/cluster/test_form.py",
-    "tests/e2e/services/test_rolling.py",
-    "tests/e2e/cluster/test_faults.py",
-    "tests/e2e/services/test_service.py",
-    "tests/e2e/cluster/test_security.py",
-    "tests/e2e/services/test_watching.py",
-    "tests/e2e/services/test_secrets.py",
-    "tests/e2e/cluster/test_nodes.py",
-    "tests/e2e/cluster/test_restarts.py",
-    "tests/e2e/services/test_exec.py",
-    "tests/e2e/services/test_service_flags.py",
-    "tests/e2e/services/test_jobs.py",
-    _SHARED,
-    # These files need hosts of their own.
-    "tests/e2e/migration/test_databases.py",
-    "tests/e2e/routes/test_canary.py",
-    "tests/e2e/raft/test_log_cuts.py",
-    "tests/e2e/raft/test_log_kills.py",
-    "tests/e2e/networks/test_networks.py",
-    "tests/e2e/networks/test_attachable_networks.py",
-    "tests/e2e/networks/test_names.py",
-    "tests/e2e/examples/test_tutorial.py",
-    "tests/e2e/raft/test_log_disks.py",
-    "tests/e2e/examples/test_demo.py",
-    "tests/e2e/upgrades/test_versions.py",
-    "tests/e2e/cluster/test_bad_input.py",
-    "tests/e2e/cluster/test_clocks.py",
-    "tests/e2e/cluster/test_settings.py",
-    "tests/e2e/networks/test_host_problems.py",
-    "tests/e2e/networks/test_port_53.py",
-    "tests/sim/raft/test_fuzz.py",
-    "tests/packaging/test_machines.py",
-    "tests/dashboard/test_pages.py",
-    "tests/api/managers/test_mixed_versions.py",
-    "tests/sim/manager/test_cluster_sim.py",
-    "tests/sim/manager/test_many_nodes.py",
-    "tests/unit/cli/test_start_up.py",
-    "tests/api/engine/test_removals.py",
-    "tests/api/commands/test_cli.py",
-    "tests/api/http/test_fuzz.py",
-)
-"""The files that run first, in this order.
+_DURATIONS = Path(__file__).with_name("durations.json")
+"""The seconds that each file took, by tier."""
 
-They include the slowest files, so that no worker still runs a slow file when the other workers have ended.
-"""
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--record-durations", action="store_true", help=f"update the files that ran in {_DURATIONS.name}")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.option.loadscopereorder = False  # keep the order of the collection
+    if config.getoption("record_durations") and not config.getoption("tier"):
+        raise pytest.UsageError("--record-durations needs --tier, because a file can have tests of several tiers")
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    """In a worker, sort the files: those in FIRST, then those with most tests."""
+    """In a worker, sort the files by their durations."""
     yield
     if not hasattr(config, "workerinput"):
         return
-    sizes = Counter(file_of(item.nodeid) for item in items)
-    ranks = {
-        file_of(item.nodeid): FIRST.index(_SHARED) for item in items if "shared" in getattr(item, "fixturenames", ())
-    }
-    ranks |= {file: rank for rank, file in enumerate(FIRST)}
-    order = {file: (ranks.get(file, len(FIRST)), -size, file) for file, size in sizes.items()}
-    items.sort(key=lambda item: order[file_of(item.nodeid)])
+    seconds = _expected_seconds(config, items)
+    # The users of the shared cluster count as one file, because a file with hosts of its own removes that cluster.
+    sharing = {file_of(item.nodeid) for item in items if "shared" in getattr(item, "fixturenames", ())}
+    sharing_seconds = sum(seconds[file] for file in sorted(sharing))
+
+    def place(item: pytest.Item) -> tuple[float, bool, float, str]:
+        file = file_of(item.nodeid)
+        group_seconds = sharing_seconds if file in sharing else seconds[file]
+        return -group_seconds, file not in sharing, -seconds[file], file
+
+    items.sort(key=place)
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """List the slow files."""
+def _expected_seconds(config: pytest.Config, items: list[pytest.Item]) -> dict[str, float]:
+    """Return each file's recorded duration. A file without one counts as slow, or as long as its largest timeout."""
+    estimates: dict[str, float] = {}
+    for item in items:
+        file = file_of(item.nodeid)
+        timeouts = [mark.args[0] for mark in item.iter_markers("timeout")]
+        estimates[file] = max([estimates.get(file, _SLOW_SECONDS), *timeouts])
+    recorded = json.loads(_DURATIONS.read_text())
+    return estimates | recorded.get(config.getoption("tier", None), {})
+
+
+def _record(config: pytest.Config, seconds: Counter[str]) -> None:
+    """Store the durations of the files that ran, and forget deleted files."""
+    recorded = json.loads(_DURATIONS.read_text())
+    tier = config.getoption("tier")
+    files = {**recorded.get(tier, {}), **seconds}
+    recorded[tier] = {file: round(total, 1) for file, total in files.items() if (config.rootpath / file).exists()}
+    _DURATIONS.write_text(json.dumps(recorded, indent=1, sort_keys=True) + "\n")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """List the slow files, and record the durations if asked to."""
+    if hasattr(config, "workerinput"):
+        return
     seconds: Counter[str] = Counter()
     for report in chain.from_iterable(terminalreporter.stats.values()):
         if isinstance(report, pytest.TestReport):
@@ -102,6 +82,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for file, total in seconds.most_common():
         if total >= _SLOW_SECONDS:
             terminalreporter.write_line(f"took {total:4.0f} s: {file}")
+    if config.getoption("record_durations"):
+        _record(config, seconds)
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -1,4 +1,4 @@
-"""A pytest plugin that divides the tests into three tiers, and skips those that need root. See tests/README.md."""
+"""A pytest plugin that divides the tests into tiers, and skips those that need root. See tests/README.md."""
 
 import os
 import shutil
@@ -7,17 +7,32 @@ from pathlib import Path
 import pytest
 
 QUICK_FOLDERS = ("tests/unit/", "tests/property/", "tests/sim/")
+API_PATHS = (
+    "tests/api/gateway/",
+    "tests/api/identity/test_audit.py",
+    "tests/api/commands/test_team.py",
+    "tests/api/commands/test_routes.py",
+    "tests/api/commands/test_volumes.py",
+    "tests/api/http/test_http.py",
+    "tests/api/http/test_release_api.py",
+    "tests/api/stacks/test_plan.py",
+    "tests/api/stacks/test_release_commands.py",
+)
+"""The API tests of `scripts/test`: authorization, and what a deployment uses."""
+CLUSTER_FILE = "tests/e2e/test_application.py"
+PATHS = {"quick": QUICK_FOLDERS, "api": API_PATHS, "cluster": (CLUSTER_FILE,)}
+TIERS = (*PATHS, "merge", "nightly")
 MARKS = {
     "lab": "needs root, for real engines or for hosts in network namespaces",
     "root": "needs root for another reason",
     "programs": "needs the named programs, which a minimal Linux system lacks",
-    "slow": "takes too long for the quick tier",
+    "slow": "takes too long for the quick and api tiers",
     "nightly": "takes too long for the merge tier",
 }
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tier", choices=("quick", "merge", "nightly"), help="run only the tests of this tier")
+    parser.addoption("--tier", choices=TIERS, help="run only the tests of this tier")
     parser.addoption("--quick", dest="tier", action="store_const", const="quick", help="the same as --tier=quick")
 
 
@@ -27,10 +42,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not import files that cannot contain a quick test."""
-    if config.getoption("tier") == "quick" and collection_path.is_file():
-        return not collection_path.relative_to(config.rootpath).as_posix().startswith(QUICK_FOLDERS) or None
-    return None
+    """Do not import the files of other tiers, whose libraries may be missing."""
+    paths = PATHS.get(config.getoption("tier"))
+    if paths is None or not collection_path.is_file():
+        return None
+    file = collection_path.relative_to(config.rootpath).as_posix()
+    return None if file.startswith(paths) else True
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -52,4 +69,12 @@ def _tier(item: pytest.Item) -> str:
     marks = {mark.name for mark in item.iter_markers()} & MARKS.keys()
     if "nightly" in marks:
         return "nightly"
-    return "quick" if item.nodeid.startswith(QUICK_FOLDERS) and not marks else "merge"
+    if item.nodeid.startswith(CLUSTER_FILE):
+        return "cluster"
+    if marks or "docker" in getattr(item, "fixturenames", ()):  # this fixture runs the docker command
+        return "merge"
+    if item.nodeid.startswith(QUICK_FOLDERS):
+        return "quick"
+    if item.nodeid.startswith(API_PATHS):
+        return "api"
+    return "merge"

@@ -8,16 +8,24 @@ jobs:
   quick:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix: {python: ["3.11", "3.12", "3.13", "3.14"]}
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: {python-version: "${{ matrix.python }}"}
       - run: scripts/test --quick
+        env: {PYTHON: "python${{ matrix.python }}"}
   merge:
     needs: quick
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
-      - run: sudo scripts/test
+      - run: sudo CI=1 scripts/test
+      # Without CI, because Ubuntu has no packages of Chromium and Vagrant, whose tests are skipped.
+      - run: sudo scripts/test --merge
   site:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

@@ -1,7 +1,6 @@
 """An interrupted run of the tests continues with the files that had not ended, and forgets no failure."""
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -25,19 +24,6 @@ def interrupt_once():
         os.killpg(0, signal.SIGKILL)
 """
 INTERRUPTED = "def test_1(): ran('b1')\ndef test_2(): interrupt_once(); ran('b2')\n"
-PARTS = """#!/bin/sh
-case "$*" in
-*tests.progress*) cat revision; exit ;;
-*--collect-only*) exit ;;
-*--quick*) part=quick ;;
-*=merge*) part=merge ;;
-*=nightly*) part=nightly ;;
-*clients*) part=clients ;;
-esac
-echo "$part" >>ran
-[ "$part" != "${INTERRUPT:-}" ] || kill -KILL 0
-[ "$part" != "${FAIL:-}" ]
-"""
 
 
 def run(folder, *command, **environment):
@@ -49,7 +35,7 @@ def run(folder, *command, **environment):
 
 
 def run_files(folder):
-    arguments = ("--first-try-counts", "--progress=merge.files", "-p", "xdist", "-n", "1", "--dist", "loadfile")
+    arguments = ("--progress=merge.files", "-p", "xdist", "-n", "1", "--dist", "loadfile")
     return run(folder, sys.executable, "-m", "tests.run", *arguments)
 
 
@@ -74,36 +60,3 @@ def test_failure_before_the_interruption_fails_the_continued_run(tmp_path, first
     done, ran = run_files(tmp_path)
     assert (done.returncode, ran) == (1, ["b1", "b2"])
     assert done.stdout.endswith("failed before the interruption: test_a.py::test_1\n")
-
-
-@pytest.fixture
-def run_all(tmp_path):
-    """Return a function that runs `scripts/test --all`, with a short script in place of the hours of tests."""
-    programs = {"scripts/setup": "", "scripts/check": "", "compose": "echo 2.0", ".venv/bin/python": PARTS}
-    for name, text in programs.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(f"#!/bin/sh\n{text}")
-        (tmp_path / name).chmod(0o755)
-    shutil.copy(PROJECT / "scripts/test", tmp_path / "scripts")
-    (tmp_path / "revision").write_text("one")
-
-    def run_script(**environment):
-        done, ran = run(tmp_path, "scripts/test", "--all", PYSWARM_COMPOSE="./compose", **environment)
-        return done.returncode, ran
-
-    return run_script
-
-
-@pytest.mark.root
-@pytest.mark.parametrize(("failing", "exit_code"), [("", 0), ("quick", 1), ("merge", 1)])
-def test_all_continues_with_the_interrupted_part_and_starts_again_after_its_end(run_all, failing, exit_code):
-    assert run_all(INTERRUPT="nightly", FAIL=failing) == (-9, ["quick", "merge", "nightly"])
-    assert run_all() == (exit_code, ["nightly", "clients"])
-    assert run_all(FAIL="clients") == (1, ["quick", "merge", "nightly", "clients"])
-
-
-@pytest.mark.root
-def test_all_starts_again_if_the_code_has_changed(run_all, tmp_path):
-    run_all(INTERRUPT="clients")
-    (tmp_path / "revision").write_text("two")
-    assert run_all() == (0, ["quick", "merge", "nightly", "clients"])

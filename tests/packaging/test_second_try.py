@@ -1,4 +1,4 @@
-"""`tests.run` repeats failed tests once."""
+"""`tests.run --second-tries` repeats failed tests once."""
 
 import os
 import subprocess
@@ -21,10 +21,10 @@ def test_fails_once(tmp_path_factory):
 """
 
 
-def run(tmp_path, source, *arguments, **environment):
+def run(tmp_path, source, *arguments, flags=("--second-tries",), **environment):
     file = tmp_path / "test_sample.py"
     file.write_text("from pathlib import Path\nimport pytest\n" + source)
-    command = [sys.executable, "-m", "tests.run", file.name, *arguments]
+    command = [sys.executable, "-m", "tests.run", file.name, *flags, *arguments]
     inherited = {key: value for key, value in os.environ.items() if key != "CI" and not key.startswith("PYTEST_")}
     environment |= {"PYTHONPATH": str(PROJECT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     return subprocess.run(command, cwd=tmp_path, env=inherited | environment, capture_output=True, text=True)
@@ -68,16 +68,10 @@ def test_no_second_try_after_more_than_three_failures(tmp_path):
     assert done.stdout.splitlines()[-1] == "4 tests failed. No second tries after more than 3 failures."
 
 
-def test_second_try_fails_the_run_if_the_first_try_counts(tmp_path):
-    done = run(tmp_path, FAILS_ONCE, "--first-try-counts")
+def test_there_is_no_second_try_by_default(tmp_path):
+    done = run(tmp_path, FAILS_ONCE, flags=())
     assert done.returncode == 1
-    assert "passed at the second try" in done.stdout
-
-
-def test_second_tries_of_an_earlier_part_count(tmp_path):
-    done = run(tmp_path, FAILS_ONCE, "--tries-used=3")
-    assert done.returncode == 1
-    assert "No second tries" in done.stdout
+    assert "second try" not in done.stdout
 
 
 def test_skipped_test_in_ci_fails_the_run_and_prevents_second_tries(tmp_path):

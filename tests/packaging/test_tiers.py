@@ -1,5 +1,6 @@
-"""Each test is in one of three tiers. The user nobody runs the quick tier."""
+"""Each test is in one tier. The user nobody runs the quick tier. Slow files run first."""
 
+import json
 import os
 import re
 import shutil
@@ -8,6 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
+
+from tests import tiers
 
 TESTS = Path(__file__).parents[1]
 UNIT = """
@@ -44,6 +47,7 @@ def project(tmp_path: Path) -> Path:
         (tmp_path / "tests" / folder).mkdir(parents=True)
     for name in ("tiers.py", "run.py", "progress.py", "schedule.py", "strict.py", "unprivileged.py"):
         shutil.copy(TESTS / name, tmp_path / "tests")
+    (tmp_path / "tests/durations.json").write_text("{}")
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p tests.tiers -rA\n")
     (tmp_path / "tests/unit/test_a.py").write_text(UNIT)
     (tmp_path / "tests/e2e/test_b.py").write_text(LAB)
@@ -63,18 +67,24 @@ def test_each_test_is_in_exactly_one_tier(project):
         assert done.returncode == 0, done.stdout + done.stderr
         return sorted(re.findall(r"::test_(\w+)", done.stdout))
 
+    api = project / tiers.API_PATHS[0]
+    api.mkdir(parents=True)
+    (api / "test_e.py").write_text("def test_call(): pass\ndef test_with_docker(docker): pass\n")
+    (project / tiers.CLUSTER_FILE).write_text("import pytest\n@pytest.mark.lab\ndef test_cluster(): pass\n")
+    assert collected("--tier=api") == ["call"]
+    assert collected("--tier=cluster") == ["cluster"]
     assert collected("--quick") == ["plain", "unmarked"]
-    assert collected("--tier=merge") == ["main_path", "more", "own_hosts", "program", "root", "slow"]
+    assert collected("--tier=merge") == ["main_path", "more", "own_hosts", "program", "root", "slow", "with_docker"]
     assert collected("--tier=nightly") == ["long", "nightly"]
 
 
 @pytest.mark.root
-def test_quick_test_that_needs_root_fails_twice_as_nobody(project):
+def test_quick_test_that_needs_root_fails_as_nobody(project):
     done = run(project, "--quick", prefix=NOBODY)
     assert done.returncode == 1, done.stdout + done.stderr
     assert "PASSED tests/unit/test_a.py::test_plain" in done.stdout
     assert "PermissionError: [Errno 1] Operation not permitted" in done.stdout
-    assert done.stdout.endswith("failed twice: tests/unit/test_a.py::test_unmarked\n")
+    assert "FAILED tests/unit/test_a.py::test_unmarked" in done.stdout
     assert project.stat().st_mode & 0o777 == 0o700
 
 
@@ -87,8 +97,24 @@ def test_skipped_tests_say_what_they_need_and_fail_the_run_in_ci(project):
     assert ": needs no-such-program: run scripts/setup --dev as root\n" in done.stdout
 
 
-def test_users_of_the_shared_cluster_run_before_files_with_their_own_hosts(project):
+def test_paths_of_the_tiers_exist():
+    paths = [path for tier in tiers.PATHS.values() for path in tier]
+    assert [path for path in paths if not (TESTS.parent / path).exists()] == []
+
+
+def test_slowest_files_run_first_and_users_of_the_shared_cluster_together(project):
     sharing = "import pytest\n@pytest.fixture\ndef shared(): pass\ndef test_sharing(shared): pass\n"
-    (project / "tests/e2e/test_c.py").write_text(sharing)
-    done = run(project, "-p", "xdist", "-n", "1", "--dist", "loadfile", "tests/e2e/test_b.py", "tests/e2e/test_c.py")
-    assert re.findall(r"^PASSED .*::test_(\w+)", done.stdout, re.MULTILINE) == ["sharing", "own_hosts", "more"]
+    for name in "ce":
+        (project / f"tests/e2e/test_{name}.py").write_text(sharing)
+    seconds = {"b": 500, "c": 100, "d": 900, "e": 600, "deleted": 1}
+    before = {f"tests/e2e/test_{name}.py": value for name, value in seconds.items()}
+    durations = project / "tests/durations.json"
+    durations.write_text(json.dumps({"merge": before, "quick": {"kept": 1}}))
+
+    done = run(project, "-p", "xdist", "-n1", "--dist=loadfile", "--tier=merge", "--record-durations", "tests/e2e")
+
+    assert re.findall(r"^PASSED tests/e2e/test_(\w)", done.stdout, re.MULTILINE) == list("decbb")
+    after = json.loads(durations.read_text())
+    assert after["quick"] == {"kept": 1}
+    assert after["merge"].keys() == before.keys() - {"tests/e2e/test_deleted.py"}
+    assert not after["merge"].items() & before.items()

@@ -5,6 +5,7 @@ The process of the tests takes the place of a task's container.
 
 import asyncio
 import os
+import random
 import re
 import socket
 import struct
@@ -167,7 +168,7 @@ async def test_reset_by_a_client_reaches_the_task(pyswarm: PyswarmCli, tasks: Ta
 
 
 async def test_data_arrives_completely_in_both_directions(pyswarm: PyswarmCli, tasks: Tasks):
-    data = os.urandom(SIZE)
+    data = random.randbytes(SIZE)
     async with serving(echo) as port, forwarding(pyswarm, "web.2", f":{port}") as (_, [local]):
         responses = await asyncio.gather(*(exchange(local, data) for _ in range(3)))
     assert [response == data for response in responses] == [True] * 3

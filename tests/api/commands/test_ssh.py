@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import json
 import os
+import random
 import shlex
 import signal
 import subprocess
@@ -388,7 +389,7 @@ async def test_dashboard_continues_with_another_manager(hosts):
 @both_ways
 async def test_large_upload_arrives_and_a_refusal_keeps_its_reason(hosts, monkeypatch, setting):
     monkeypatch.setenv("PATH", hosts.laptop.environment["PATH"])
-    chunks = [os.urandom(1 << 20)] * 8
+    chunks = [random.randbytes(1 << 20)] * 8
     digest = f"sha256:{hashlib.sha256(b''.join(chunks)).hexdigest()}"
     with closing(Client(await hosts.add("m1", setting))) as client:
         with pytest.raises(ApiError, match="digest"):

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+import random
 import re
 import tarfile
 from dataclasses import replace
@@ -199,7 +200,7 @@ async def test_end_of_the_client_ends_its_build(project, socket_path, node):
 
 
 async def test_only_new_layers_are_sent(project, engine):
-    project.write({"Dockerfile": f"{COPY}COPY last /\n", "page": os.urandom(400_000).hex(), "last": "1"})
+    project.write({"Dockerfile": f"{COPY}COPY last /\n", "page": random.randbytes(400_000).hex(), "last": "1"})
     await project.deploy(DOCKER_HOST=engine.url)
     project.write({"last": "2"})
     assert re.search(r"image: sent \d(\.\d+)?KiB of 78\d", await project.deploy(DOCKER_HOST=engine.url))

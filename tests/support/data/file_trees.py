@@ -3,6 +3,7 @@
 import hashlib
 import mmap
 import os
+import random
 import stat
 import subprocess
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ def fill(folder: Path) -> None:
     """Create files with owners, ACLs, xattrs, capabilities, hard links, holes and unusual names."""
     (folder / "sub/empty").mkdir(parents=True)
     for name in (b"plain", b"program", b"sub/linked", *ODD_NAMES):
-        (folder / os.fsdecode(name)).write_bytes(os.urandom(5000))
+        (folder / os.fsdecode(name)).write_bytes(random.randbytes(5000))
     os.link(folder / "sub/linked", folder / "link")
     with (folder / "holes").open("wb") as file:
         file.seek(20 * MEGABYTE)
@@ -61,7 +62,7 @@ def overwrite_secretly(path: Path) -> None:
     """Change the first bytes of a file, but neither its size nor its modification time."""
     before = path.stat()
     with path.open("r+b") as file:
-        file.write(os.urandom(16))
+        file.write(random.randbytes(16))
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 

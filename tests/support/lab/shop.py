@@ -26,13 +26,14 @@ _PAUSE = 0.05
 class Requests:
     """GET requests, each on a new connection. With `host`, they use HTTPS and this name."""
 
-    def __init__(self, address: str, port: int, host: str = "") -> None:
+    def __init__(self, address: str, port: int, host: str = "", path: str = "/") -> None:
         self.failures: list[str] = []
         self.bodies: Counter[str] = Counter()
         self.last = ""
         """The body of the last response; empty after a failure."""
         self.stopped = threading.Event()
         self._address, self._port, self._host = address, port, host
+        self._path = path
 
     def wait_for(self, body: str) -> None:
         """Wait for ten more responses with this body."""
@@ -54,7 +55,7 @@ class Requests:
             connection.sock = socket.create_connection((self._address, self._port), 30)
             if self._host:
                 connection.sock = unverified_tls().wrap_socket(connection.sock, server_hostname=self._host)
-            connection.request("GET", "/")
+            connection.request("GET", self._path)
             response = connection.getresponse()
             if response.status != 200:
                 raise HTTPException(f"status {response.status}")
@@ -64,9 +65,9 @@ class Requests:
 
 
 @contextmanager
-def steady_requests(address: str, port: int = 443, host: str = HOST) -> Iterator[Requests]:
+def steady_requests(address: str, port: int = 443, host: str = HOST, path: str = "/") -> Iterator[Requests]:
     """Send requests until the block ends. Give an empty `host` for plain HTTP."""
-    requests = Requests(address, port, host)
+    requests = Requests(address, port, host, path)
     thread = threading.Thread(target=requests.run, daemon=True)
     thread.start()
     try:

@@ -2,6 +2,7 @@
 
 import io
 import os
+import random
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -49,7 +50,7 @@ def unpack_into(folder: Path, data: bytes, root_name: str = "") -> None:
 def test_copy_keeps_content_modes_times_and_links(tmp_path: Path, inside: Path, packed_name, root_name, copy):
     long_name = os.fsdecode(b"\xff" + b"x" * 200)
     (source := tmp_path / "source/locked").mkdir(parents=True)
-    (source / long_name).write_bytes(content := os.urandom(100_001))
+    (source / long_name).write_bytes(content := random.randbytes(100_001))
     (source / long_name).chmod(0o751)
     os.utime(source / long_name, (5, 5))
     (source / "link").symlink_to("../../outside")

@@ -1,6 +1,7 @@
 """Credentials on disk."""
 
 import os
+import random
 import stat
 from pathlib import Path
 
@@ -93,7 +94,7 @@ def test_the_key_is_not_printed() -> None:
 def test_identity_can_be_read_while_the_keys_are_locked(tmp_path: Path) -> None:
     credentials = Issuer().credentials()
     assert load_identity(tmp_path) is None
-    save(tmp_path, NodeKeys(credentials.bundle), os.urandom(32))
+    save(tmp_path, NodeKeys(credentials.bundle), random.randbytes(32))
     assert load_identity(tmp_path) == credentials.identity
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import random
 import resource
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -68,7 +69,7 @@ async def test_relay_forwards_many_clients_over_one_connection(cluster: Relays) 
 async def test_large_transfers_arrive_completely_in_both_directions(cluster: Relays, node: int) -> None:
     port = free_port()
     await cluster.apply(published(1, port, await Server("a", 3).start()))
-    data = os.urandom(8_000_000)
+    data = random.randbytes(8_000_000)
     assert await echoed(node, port, data) == data
     many = await asyncio.gather(*(echoed(node, port, data[:500_000]) for _ in range(10)))
     assert many == [data[:500_000]] * 10

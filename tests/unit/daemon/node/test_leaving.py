@@ -4,6 +4,7 @@ import asyncio
 import errno
 import json
 import os
+import random
 import signal
 from collections.abc import AsyncIterator, Iterator
 from contextlib import closing
@@ -31,7 +32,7 @@ from worker.executor import tmpfs
 from worker.executor.docker import containers
 
 pytestmark = pytest.mark.slow
-UNLOCK_KEY = os.urandom(32)
+UNLOCK_KEY = random.randbytes(32)
 TASK = "1" * 25
 NAME = f"/web.1.{TASK}"
 CONTAINER = "c1"

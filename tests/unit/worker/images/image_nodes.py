@@ -2,7 +2,7 @@
 
 import asyncio
 import hashlib
-import os
+import random
 import shutil
 import tempfile
 from collections.abc import AsyncIterator, Callable
@@ -35,7 +35,7 @@ class StoredImage:
         self.contents = {blob_of(data): data for data in contents}
         self.blobs = tuple(self.contents)
         self.reference = cluster_reference(name, self.blobs[0].digest)
-        self.key = os.urandom(32)
+        self.key = random.randbytes(32)
 
     def order(self, node: int, *sources: int, holds: bool = False) -> ImageOrder:
         return ImageOrder(

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import random
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
@@ -17,7 +18,7 @@ from worker.images.store import CHUNK
 from worker.task_errors import TemporaryError
 
 LOOP = uvloop.Loop
-LAYER = os.urandom(2 * CHUNK + 7)
+LAYER = random.randbytes(2 * CHUNK + 7)
 WEB = StoredImage("web", b"manifest", b"", LAYER)
 OTHER = StoredImage("other", b"other manifest")
 SIZES = {blob.digest: blob.size for blob in WEB.blobs}

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import random
 import socket
 from pathlib import Path
 from subprocess import PIPE
@@ -114,7 +115,7 @@ async def test_snapshot_that_lacks_a_file_is_discarded(repository, tmp_path, mon
 
 @pytest.mark.programs("restic")
 async def test_damaged_data_fails_the_restore(repository, tmp_path):
-    snapshot = await back_up(repository, tmp_path, os.urandom(50_000).hex())
+    snapshot = await back_up(repository, tmp_path, random.randbytes(50_000).hex())
     pack = max((tmp_path / "repository/data").glob("*/*"), key=lambda path: path.stat().st_size)
     pack.chmod(0o600)
     pack.write_bytes(bytes(100) + pack.read_bytes()[100:])

@@ -92,15 +92,16 @@ def name_of(item: api.Service | api.Secret | api.Network) -> str:
     return item["Spec"]["Name"] if "Spec" in item else item["Name"]
 
 
-def require_own(client: Client, stack: str) -> None:
+def require_own(client: Client, stack: str, intent: str) -> None:
     """Raise ApiError if the user may not change this stack. Nothing is changed.
 
-    The daemon hides other teams' objects, so a command would otherwise take them for missing.
+    The daemon hides other teams' objects, so a command would otherwise take them for missing. `intent` names
+    a refusal in the audit trail: `deploy`, `remove`, `run` or `dry-run`.
     """
     if client.is_admin:
         return
     try:
-        client.post(f"{path_to('/pyswarm/stacks', stack)}/releases", {}, {"dryRun": True})
+        client.post(f"{path_to('/pyswarm/stacks', stack)}/releases", {}, {"dryRun": True, "intent": intent})
     except ApiError as error:
         if error.status == FORBIDDEN:  # other errors are about the empty release
             raise

@@ -32,7 +32,7 @@ def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValu
     client: Client = ctx.obj
     files, console = read_stack(given, stack), Console()
     options = with_cluster_settings(client, options_of(given), console)
-    desired = desired_stack(client, files, stack, options, console)
+    desired = desired_stack(client, files, stack, options, console, intent="dry-run")
     lines = plan_stack(client, desired, options, console, show_values)
     for line in lines or ["No changes."]:
         print_text(line)

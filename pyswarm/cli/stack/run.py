@@ -73,7 +73,7 @@ def _find_spec(client: Client, service: str, given: Mapping[str, FlagValue]) -> 
         stack = given["stack"] or (specs[service]["Labels"][STACK] if service in specs else default_stack(given))
     except click.UsageError as error:
         raise NotFound(f"no deployed service has the name {service}; with --stack, {error.message}") from None
-    require_own(client, stack)
+    require_own(client, stack, intent="run")
     names = (service, service_name(stack, service))
     options = DeployOptions(**{name: given[name] for name in DeployOptions._fields if name in given})
     if not any(given[flag] for flag in _READS_FILES):

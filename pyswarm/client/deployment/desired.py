@@ -60,14 +60,19 @@ class DesiredStack(NamedTuple):
     """What each bind mount in the files means."""
 
 
-def desired_stack(client: Client, stack: Stack, name: str, options: DeployOptions, reporter: Reporter) -> DesiredStack:
-    """Return the stack's objects, or raise an error for the first mistake in the files. The cluster is not changed."""
+def desired_stack(
+    client: Client, stack: Stack, name: str, options: DeployOptions, reporter: Reporter, intent: str = "deploy"
+) -> DesiredStack:
+    """Return the stack's objects, or raise an error for the first mistake in the files. The cluster is not changed.
+
+    For `intent`, see `require_own`.
+    """
     if not name.strip() or name != name.strip("'\""):
         raise InvalidArgument(f"invalid stack name: {name!r}")
     if not stack.services:
         raise InvalidArgument("the files describe no services: add the section `services`, or choose a --profile")
     _check_names(stack, name)
-    _check_owner(client, stack, name)
+    _check_owner(client, stack, name, intent)
     stack = with_implied_mounts(stack)
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
@@ -128,10 +133,10 @@ def _check_names(stack: Stack, name: str) -> None:
             Section(table, f"services.{key}").fail("", f"{problem}: rename one of them")
 
 
-def _check_owner(client: Client, stack: Stack, name: str) -> None:
+def _check_owner(client: Client, stack: Stack, name: str, intent: str) -> None:
     """Raise an error if a team's user may not deploy this stack, or create one of its objects."""
     try:
-        require_own(client, name)
+        require_own(client, name, intent)
     except ApiError as error:
         raise PermissionDenied(
             f"{error.reason}. Without a name after the command, the project names the stack"
@@ -141,7 +146,7 @@ def _check_owner(client: Client, stack: Stack, name: str) -> None:
             definition = Section(table, f"{part}.{key}")
             try:
                 if "name" in table and not is_external(definition):
-                    require_own(client, stack_of(object_name(name, key, definition)))
+                    require_own(client, stack_of(object_name(name, key, definition)), intent)
             except ApiError as error:
                 definition.fail("name", f"remove this key. {error.reason}")
 

@@ -23,7 +23,7 @@ def spec_from_files(
 
     Store its image, files, networks, secrets and configs. No service changes.
     """
-    desired = desired_stack(client, stack, stack.deployed_as, options, reporter)
+    desired = desired_stack(client, stack, stack.deployed_as, options, reporter, intent="run")
     spec = next(spec for spec in desired.services if spec["Name"] == service_name(desired.name, key))
     builds = StackBuilds(client, desired, with_cluster_settings(client, options, reporter), reporter)
     builds.run(only=spec["Name"])

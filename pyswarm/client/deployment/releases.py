@@ -113,13 +113,21 @@ def settings_of(options: DeployOptions) -> Mapping[str, object]:
 
 
 def submit(
-    client: Client, stack: str, call: str, request: Mapping[str, object], reporter: Reporter, is_dry_run: bool = False
+    client: Client,
+    stack: str,
+    call: str,
+    request: Mapping[str, object],
+    reporter: Reporter,
+    is_dry_run: bool = False,
+    intent: str = "dry-run",
 ) -> api.ReleaseResult:
     """Send the request to the stack's `call`, and return the response. Repeat it across restarts of managers.
 
-    The leader recognizes a repeated request by its id, and so does not carry it out twice.
+    The leader recognizes a repeated request by its id, and so does not carry it out twice. `intent` names a refused dry
+    run in the audit trail.
     """
-    request, query = {**request, "RequestID": secrets.token_hex(16)}, {"dryRun": True} if is_dry_run else None
+    request = {**request, "RequestID": secrets.token_hex(16)}
+    query = {"dryRun": True, "intent": intent} if is_dry_run else None
     advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
     response = across_restarts(
         lambda: client.post(ApiPath[api.ReleaseResult](path_of(stack, call)), request, query), advice, reporter.warn

@@ -29,7 +29,7 @@ def remove_stack(
 
     Its volumes are deleted only `with_volumes`, which needs `wait`.
     """
-    require_own(client, stack)
+    require_own(client, stack, intent="remove")
     services = objects_of(client, "services", stack)
     others = {collection: objects_of(client, collection, stack) for collection in SUPPORTING_COLLECTIONS}
     services += client.get("/services", {"filters": {"label": {f"{OF_STACK}={stack}": True}}})

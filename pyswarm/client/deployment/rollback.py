@@ -53,7 +53,8 @@ def roll_back_stack(
         return
     request = {"To": number, "RunJobs": run_jobs, **settings_of(options)}
     try:
-        entries = changed_services(submit(client, stack, "rollback", request, reporter, True).get("Release"))
+        tried = submit(client, stack, "rollback", request, reporter, is_dry_run=True, intent="rollback")
+        entries = changed_services(tried.get("Release"))
     except ApiError as error:
         raise OperationFailed(error.reason) from None
     if options.with_registry_auth:

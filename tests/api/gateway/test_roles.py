@@ -197,6 +197,26 @@ async def test_deployer_works_with_its_stack_and_no_other(gateway: RunningGatewa
     assert [secret.spec.name for secret in gateway.cluster.store.all(Secret)] == [f"blog_{MARKER}-key"]
 
 
+async def test_refused_stack_commands_are_audited_by_their_names(
+    gateway: RunningGateway, laptop, node, tmp_path: Path
+) -> None:
+    ana = await laptop(await gateway.add_user("ana", "deployer:shop"))
+    file = tmp_path / "compose.yaml"
+    file.write_text("services: {web: {image: busybox}}")
+    actions = {
+        "stack rm blog": "stack remove",
+        f"stack deploy -c {file} blog": "stack deploy",
+        f"stack plan -c {file} blog": "stack dry-run",
+        "stack rollback blog": "stack rollback",
+        "stack run --stack blog web": "run",
+    }
+    for command in actions:
+        assert (await ana.run(*command.split())).exit != 0, command
+    lines = map(json.loads, (node.audit_folder / "failures.jsonl").read_text().splitlines())
+    recorded = [(line["Action"], line["Stack"], line["Result"]) for line in lines]
+    assert recorded == [(action, "blog", "refused") for action in actions.values()]
+
+
 @pytest.mark.usefixtures("stacks")
 @pytest.mark.parametrize("key", ["Privileged", "privileged"])
 async def test_privileged_command_is_refused(gateway: RunningGateway, key: str) -> None:

@@ -16,7 +16,9 @@ canary updates, cron jobs, autoscaling and sidecars."""
 LEVEL_0_4 = 6
 """Version 0.4.0 adds releases, readiness, one-off jobs, teams, the gateway, the audit trail, notifications, `status`,
 `recover`, checks of backups, log limits, and the routes' `https`, `idempotent`, `password` and access log."""
-LEVEL = LEVEL_0_4
+LEVEL_0_5 = 7
+"""Version 0.5.0 adds safeguards for volumes and their backups, and the detection of cloned nodes."""
+LEVEL = LEVEL_0_5
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"
 """The header with the level in the daemon's response to a ping. An older daemon ignores newer fields of requests."""

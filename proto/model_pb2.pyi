@@ -3345,10 +3345,13 @@ class BackupSnapshot(_message.Message):
     AT_FIELD_NUMBER: _builtins.int
     SIZE_FIELD_NUMBER: _builtins.int
     TAG_FIELD_NUMBER: _builtins.int
+    PARTNERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     at: _builtins.int
     size: _builtins.int
     tag: _builtins.str
+    @_builtins.property
+    def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -3356,10 +3359,11 @@ class BackupSnapshot(_message.Message):
         at: _builtins.int = ...,
         size: _builtins.int = ...,
         tag: _builtins.str = ...,
+        partners: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "size", b"size", "tag", b"tag"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "partners", b"partners", "size", b"size", "tag", b"tag"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3380,6 +3384,8 @@ class VolumeRuns(_message.Message):
     HAS_STOPPED_FIELD_NUMBER: _builtins.int
     SCHEDULE_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
+    PARTNERS_FIELD_NUMBER: _builtins.int
+    PAUSE_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3391,6 +3397,9 @@ class VolumeRuns(_message.Message):
     has_stopped: _builtins.bool
     schedule: _builtins.str
     hostname: _builtins.str
+    pause: _builtins.int
+    @_builtins.property
+    def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -3405,10 +3414,12 @@ class VolumeRuns(_message.Message):
         has_stopped: _builtins.bool = ...,
         schedule: _builtins.str = ...,
         hostname: _builtins.str = ...,
+        partners: _abc.Iterable[_builtins.str] | None = ...,
+        pause: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "partners", b"partners", "pause", b"pause", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3619,6 +3630,7 @@ class VolumeJobStatus(_message.Message):
     DATA_AT_FIELD_NUMBER: _builtins.int
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     IS_REMOTE_FIELD_NUMBER: _builtins.int
+    PAUSE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     is_ready: _builtins.bool
     is_done: _builtins.bool
@@ -3627,6 +3639,7 @@ class VolumeJobStatus(_message.Message):
     total: _builtins.int
     data_at: _builtins.int
     is_remote: _builtins.bool
+    pause: _builtins.int
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSnapshot]: ...
     def __init__(
@@ -3641,10 +3654,11 @@ class VolumeJobStatus(_message.Message):
         data_at: _builtins.int = ...,
         snapshots: _abc.Iterable[Global___BackupSnapshot] | None = ...,
         is_remote: _builtins.bool = ...,
+        pause: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied", b"copied", "data_at", b"data_at", "error", b"error", "id", b"id", "is_done", b"is_done", "is_ready", b"is_ready", "is_remote", b"is_remote", "snapshots", b"snapshots", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied", b"copied", "data_at", b"data_at", "error", b"error", "id", b"id", "is_done", b"is_done", "is_ready", b"is_ready", "is_remote", b"is_remote", "pause", b"pause", "snapshots", b"snapshots", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3814,6 +3828,8 @@ class VolumeJob(_message.Message):
     DATA_AT_FIELD_NUMBER: _builtins.int
     KEEPS_ALL_FIELD_NUMBER: _builtins.int
     WITHOUT_LOCK_FIELD_NUMBER: _builtins.int
+    PARTNERS_FIELD_NUMBER: _builtins.int
+    RUN_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     kind: _builtins.int
     volume_id: _builtins.str
@@ -3831,10 +3847,13 @@ class VolumeJob(_message.Message):
     data_at: _builtins.int
     keeps_all: _builtins.bool
     without_lock: _builtins.bool
+    run_id: _builtins.str
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -3857,10 +3876,12 @@ class VolumeJob(_message.Message):
         data_at: _builtins.int = ...,
         keeps_all: _builtins.bool = ...,
         without_lock: _builtins.bool = ...,
+        partners: _abc.Iterable[_builtins.str] | None = ...,
+        run_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4129,6 +4150,7 @@ class VolumeCommand(_message.Message):
     NEW_NAME_FIELD_NUMBER: _builtins.int
     NODE_IS_OFF_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
+    ALONE_FIELD_NUMBER: _builtins.int
     action: _builtins.int
     name: _builtins.str
     node: _builtins.str
@@ -4138,6 +4160,7 @@ class VolumeCommand(_message.Message):
     new_name: _builtins.str
     node_is_off: _builtins.bool
     force: _builtins.bool
+    alone: _builtins.bool
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -4156,10 +4179,11 @@ class VolumeCommand(_message.Message):
         new_name: _builtins.str = ...,
         node_is_off: _builtins.bool = ...,
         force: _builtins.bool = ...,
+        alone: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "copy_id", b"copy_id", "force", b"force", "labels", b"labels", "name", b"name", "new_name", b"new_name", "node", b"node", "node_is_off", b"node_is_off", "removed_labels", b"removed_labels", "snapshot", b"snapshot", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "alone", b"alone", "copy_id", b"copy_id", "force", b"force", "labels", b"labels", "name", b"name", "new_name", b"new_name", "node", b"node", "node_is_off", b"node_is_off", "removed_labels", b"removed_labels", "snapshot", b"snapshot", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -105,6 +105,8 @@ class BackupSnapshot:
     size: int = 0
     tag: str = ""
     """The `Volume.data_tag` at the time of the backup."""
+    partners: tuple[str, ...] = ()
+    """The names of the other volumes that were copied in the same pause. Their snapshots have the same time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +134,10 @@ class VolumeRuns:
     """The cron expression with its time zone; empty for an interval."""
     hostname: str = ""
     """The standby node's name, for messages after the node's removal."""
+    partners: tuple[str, ...] = ()
+    """The names of the other volumes of the latest run. All are copied in one pause."""
+    pause: int = 0
+    """How long (ns) the latest finished run has paused or stopped the containers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -322,6 +328,8 @@ class VolumeJobStatus:
     """For BACKUP: the newest snapshots in the repository, oldest first."""
     is_remote: bool = False
     """For CHECK_BACKUP: the repository is on another machine, judging by its URL and its filesystem."""
+    pause: int = 0
+    """For BACKUP and SEND_STANDBY: how long (ns) the containers were paused or stopped, also after a failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -424,6 +432,10 @@ class VolumeJob:
     """For BACKUP: delete no snapshot, because a check reads the repository."""
     without_lock: bool = False
     """For RESTORE: write nothing to the repository."""
+    partners: tuple[str, ...] = ()
+    """For backups and standby copies: the names of the other volumes that are copied in the same pause."""
+    run_id: str = ""
+    """The same for the jobs of all `partners`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -472,3 +484,5 @@ class VolumeCommand:
     node_is_off: bool = False
     """The operator declares that the home, which is down, does not run any more."""
     force: bool = False
+    alone: bool = False
+    """For RESTORE: leave the volumes unchanged that were copied in the same pause."""

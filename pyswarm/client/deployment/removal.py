@@ -32,7 +32,7 @@ def remove_stack(
     require_own(client, stack, intent="remove")
     services = objects_of(client, "services", stack)
     others = {collection: objects_of(client, collection, stack) for collection in SUPPORTING_COLLECTIONS}
-    services += client.get("/services", {"filters": {"label": {f"{OF_STACK}={stack}": True}}})
+    services += client.get("/services", _one_offs_of(stack))
     volumes = volumes_of_stack(client, stack, services) if services or with_volumes or any(others.values()) else []
     own = own_volumes(stack, services, volumes) if with_volumes else []
     if not (services or own or any(others.values())):
@@ -101,7 +101,7 @@ def _wait_for_tasks(client: Client, stack: str, reporter: Reporter) -> None:
     checked.
     """
     advice = "The stack is removed. Its last containers may still be stopping."
-    while tasks := across_restarts(lambda: objects_of(client, "tasks", stack), advice, reporter.warn):
+    while tasks := across_restarts(lambda: _tasks_of(client, stack), advice, reporter.warn):
         left = left_on_lost_nodes(tasks, across_restarts(lambda: client.get("/nodes"), advice, reporter.warn))
         for host, number in left.items():
             count = f"{number} {pluralize(number, 'container')}"
@@ -109,6 +109,15 @@ def _wait_for_tasks(client: Client, stack: str, reporter: Reporter) -> None:
         if left:
             return
         time.sleep(INTERVAL)
+
+
+def _tasks_of(client: Client, stack: str) -> list[api.Task]:
+    return [*objects_of(client, "tasks", stack), *client.get("/tasks", _one_offs_of(stack))]
+
+
+def _one_offs_of(stack: str) -> Mapping[str, object]:
+    """Return the query for the services or tasks of `stack run`, which lack the stack's label."""
+    return {"filters": {"label": {f"{OF_STACK}={stack}": True}}}
 
 
 def left_on_lost_nodes(tasks: Sequence[api.Task], nodes: Sequence[api.Node]) -> Mapping[str, int]:

@@ -1,14 +1,15 @@
 """The Docker Engine's volumes. Implements `worker.volumes.engine.VolumeEngine`."""
 
+import asyncio
 import re
 import time
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from core.settings.volumes import options_digest
-from worker.engine.calls import Engine, container_root, ignoring
+from worker.engine.calls import Engine, EngineError, container_root, ignoring
 from worker.executor.docker.sidecars import subpath_volumes, unnamed_volumes
 from worker.executor.docker.table import OVERLAP, task_of
 from worker.volumes.engine import (
@@ -21,6 +22,9 @@ from worker.volumes.engine import (
 
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 _RUNNING = ("running", "paused", "restarting")
+_RETRY_SECONDS = 0.2
+_CONFLICT_SECONDS = 120.0
+"""How long a removal waits for a container that another call is removing."""
 
 
 class DockerVolumes:
@@ -59,8 +63,12 @@ class DockerVolumes:
             await self._engine.create_volume(name, labels)
 
     async def remove(self, name: str) -> None:
+        async def is_unused() -> bool:
+            # The engine releases a container's volumes only after the container has left its list.
+            return not await self._engine.containers_of_volume(name)
+
         with volume_errors(f"cannot remove volume {name}"), ignoring(HTTPStatus.NOT_FOUND):
-            await self._engine.remove_volume(name)
+            await _retry_conflicts(lambda: self._engine.remove_volume(name), is_unused)
 
     async def containers(self, name: str) -> Sequence[VolumeContainer]:
         with volume_errors(f"cannot list the containers of volume {name}"):
@@ -70,10 +78,28 @@ class DockerVolumes:
         return list({entry["Id"]: _container(entry) for entry in (*whole, *parts)}.values())
 
     async def remove_container(self, container_id: str) -> None:
+        async def is_stopped() -> bool:
+            # The only conflict of a stopped container is another removal, such as the clean-up of its task.
+            return not (await self._engine.inspect(container_id))["State"]["Running"]
+
         with volume_errors("cannot remove a stopped container"), ignoring(HTTPStatus.NOT_FOUND):
             labels = (await self._engine.inspect(container_id))["Config"]["Labels"]
-            await self._engine.remove(container_id, force=False)
+            await _retry_conflicts(lambda: self._engine.remove(container_id, force=False), is_stopped)
             await remove_unused(self._engine, unnamed_volumes(labels))
+
+
+async def _retry_conflicts(call: Callable[[], Awaitable[None]], is_temporary: Callable[[], Awaitable[bool]]) -> None:
+    """Repeat the call while the engine reports a conflict that `is_temporary`. Raises EngineError."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + _CONFLICT_SECONDS
+    while True:
+        try:
+            await call()
+            return
+        except EngineError as error:
+            if error.status != HTTPStatus.CONFLICT or clock() > deadline or not await is_temporary():
+                raise
+        await asyncio.sleep(_RETRY_SECONDS)
 
 
 async def remove_unused(engine: Engine, unnamed: Iterable[str]) -> None:

@@ -13,8 +13,8 @@ _KEEP_SIZE = 1
 """FALLOC_FL_KEEP_SIZE."""
 
 
-class Space(NamedTuple):
-    """Bytes, as `df` counts them: without the blocks that only root may use."""
+class Usage(NamedTuple):
+    """Bytes or inodes, as `df` counts them: without those that only root may use."""
 
     used: int
     free: int
@@ -25,10 +25,23 @@ class Space(NamedTuple):
         return self.used / max(1, self.used + self.free)
 
 
+class Space(NamedTuple):
+    bytes: Usage
+    inodes: Usage
+    """Both numbers are 0 on a filesystem without a limit, such as btrfs."""
+
+    @property
+    def share(self) -> float:
+        """The used part of the bytes or of the inodes, whichever is larger."""
+        return max(self.bytes.share, self.inodes.share)
+
+
 def space_of(path: Path) -> Space:
     """Return the space of the filesystem that has the path. Raises OSError."""
     disk = os.statvfs(path)
-    return Space((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
+    size = Usage((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
+    inodes = Usage(disk.f_files - disk.f_ffree, disk.f_favail) if disk.f_files else Usage(0, 0)
+    return Space(size, inodes)
 
 
 def reserve(descriptor: int, size: int) -> bool:

@@ -68,6 +68,11 @@ _CORRECT_THE_FILE = (
     "if its registry needs a login, or the stored one has expired, deploy with --with-registry-auth"
 )
 _SOLVE = Remedy("solve this problem", _KEEP_AWAY)
+_FULL_DISK = "no space left on device"
+_FREE_SPACE = Remedy(
+    "a disk of {host} or a tmpfs of the task has no free bytes or inodes (`df -h`, `df -i`): delete files there",
+    _KEEP_AWAY,
+)
 _OUT_OF_MEMORY = Remedy(
     "the service has no memory limit, so {host} probably lacks memory; to set one",
     "pyswarm service update --limit-memory SIZE {service}",
@@ -249,6 +254,8 @@ def exceeded_default(view: View, task: Task) -> str:
 def _template(task: Task) -> str | Remedy:
     if task.status.state is TaskState.COMPLETE and not task.status.err:
         return _RUN_ONCE if STACK in task.spec.container.labels else _USE_A_JOB
+    if _FULL_DISK in task.status.err.lower():
+        return _FREE_SPACE
     if _MISSING_IMAGE in task.status.err:
         if is_cluster_image(task.spec.container.image):
             return _REACH_THE_HOLDERS

@@ -75,7 +75,7 @@ class Code(StrEnum):
     REPAIR = "repair"
     """In the last 24 hours, a node has removed a damaged image or undone an interrupted copy into a volume."""
     DISK = "disk"
-    """A node's disk is 85 % full, or will be full within two days."""
+    """A node's disk has used 85 % of its bytes or inodes, or will be full within two days."""
     VERSIONS = "versions"
     """The nodes run different versions of pyswarm."""
     BACKUP = "backup"

@@ -6,11 +6,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from core.linux.filesystems import Space, space_of
+from core.linux.filesystems import Space, Usage, space_of
 from core.model import NodeReport, Task
 from core.model.status import ReportCode
-from worker.disks.trend import LOGS, Trend, described
+from worker.disks.trend import LOGS, Trend, Unit, described
 from worker.executor.backend import Backend
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes import trees
@@ -23,6 +24,17 @@ _REFRESH_SHARE = 0.05
 """A report is renewed only after this time or this change of the used share, because the node then registers again."""
 _MEASURE_SECONDS = 60.0
 _ERRORS = (TaskError, TemporaryError, VolumeError, OSError)
+
+
+class _Resource(NamedTuple):
+    disk: Path
+    unit: Unit
+
+
+class _Reported(NamedTuple):
+    at: float
+    share: float
+    report: NodeReport
 
 
 class DiskWatch:
@@ -39,13 +51,12 @@ class DiskWatch:
         self._find_task = find_task
         self._folders: set[Path] = set()
         """The executor's folders, once they are known."""
-        self._trends: dict[Path, Trend] = {}
-        self._reports: dict[Path, tuple[float, float, NodeReport]] = {}
-        """Each report with its time and the used share."""
+        self._trends: dict[_Resource, Trend] = {}
+        self._reports: dict[_Resource, _Reported] = {}
 
     @property
     def reports(self) -> tuple[NodeReport, ...]:
-        return tuple(report for _, _, report in self._reports.values())
+        return tuple(item.report for item in self._reports.values())
 
     async def run(self, on_change: Callable[[], None]) -> None:
         """Run until cancelled. Call `on_change` after each change of `reports`."""
@@ -61,21 +72,31 @@ class DiskWatch:
             self._folders = self._folders or {await self._backend.layers.folder(), await self._volumes()}
         disks = {_device(folder): _mount_point(folder) for folder in (*sorted(self._folders), self._state)}
         self.spaces = {disk: space_of(disk) for disk in disks.values()}
-        known, now, reports = self._reports, time.monotonic(), {}
+        reports = {}
         for disk, space in self.spaces.items():
-            if not (problem := self._trends.setdefault(disk, Trend()).problem(*space, now)):
-                continue
-            at, share, report = known.get(disk, (0.0, 0.0, None))
-            if report is None or now > at + _REFRESH_SECONDS or abs(space.share - share) > _REFRESH_SHARE:
-                message = f"the disk of {disk} {problem}. {await self._users(disk, space)}"
-                at, share, report = now, space.share, NodeReport(ReportCode.DISK, message)
-            reports[disk] = at, share, report
+            for unit, usage in ((Unit.BYTES, space.bytes), (Unit.INODES, space.inodes)):
+                resource = _Resource(disk, unit)
+                if reported := await self._report(resource, usage):
+                    reports[resource] = reported
         self._reports = reports
+
+    async def _report(self, resource: _Resource, usage: Usage) -> _Reported | None:
+        """Take a measurement. Return None if the resource needs no attention."""
+        now = time.monotonic()
+        trend = self._trends.setdefault(resource, Trend(resource.unit))
+        problem = trend.problem(usage.used, usage.free, now)
+        if not problem:
+            return None
+        known = self._reports.get(resource)
+        if known and now <= known.at + _REFRESH_SECONDS and abs(usage.share - known.share) <= _REFRESH_SHARE:
+            return known
+        message = f"the disk of {resource.disk} {problem}. {await self._users(resource, usage)}"
+        return _Reported(now, usage.share, NodeReport(ReportCode.DISK, message))
 
     async def _volumes(self) -> Path:
         return (await self._backend.volumes.folder()).path
 
-    async def _users(self, disk: Path, space: Space) -> str:
+    async def _users(self, resource: _Resource, usage: Usage) -> str:
         names = dict(self._own)
         with suppress(*_ERRORS):
             volumes = await self._volumes()
@@ -84,15 +105,17 @@ class DiskWatch:
             for task_id, folder in (await self._backend.containers.log_folders()).items():
                 names[folder] = LOGS + (task.service_name if (task := self._find_task(task_id)) else "removed tasks")
             names[await self._backend.layers.folder()] = "images, build cache and containers' own files"
+        folders = [path for path in names if _device(path) == _device(resource.disk)]
+        measure = trees.inode_usages if resource.unit is Unit.INODES else trees.disk_usages
         sizes = Counter[str]()
         try:
             async with asyncio.timeout(_MEASURE_SECONDS):
-                measured = await trees.disk_usages([path for path in names if _device(path) == _device(disk)])
+                measured = await measure(folders)
         except TimeoutError:
             return "It has too many files to measure quickly: find the largest with `du`, and free space"
         for path, size in measured.items():
             sizes[names[path]] += size
-        return described(sizes, space.used)
+        return described(sizes, usage.used, resource.unit)
 
 
 def _device(path: Path) -> int:

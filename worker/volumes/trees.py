@@ -29,8 +29,18 @@ async def disk_usage(folder: Path) -> int | None:
 
 async def disk_usages(folders: Collection[Path]) -> dict[Path, int]:
     """Return the bytes that each folder takes on disk, without the folders that cannot be read."""
+    measured = await _measure(folders, "-k")
+    return {folder: kibibytes << 10 for folder, kibibytes in measured.items()}
+
+
+async def inode_usages(folders: Collection[Path]) -> dict[Path, int]:
+    """Return the inodes that each folder takes, without the folders that cannot be read."""
+    return await _measure(folders, "--inodes")
+
+
+async def _measure(folders: Collection[Path], unit_flag: str) -> dict[Path, int]:
     paths = {f"{folder}/": folder for folder in folders}
     # du also fails if a file vanishes.
-    output, _ = await programs.run(*_LOWEST_PRIORITY, "du", "-skx0", *paths) if paths else ("", "")
+    output, _ = await programs.run(*_LOWEST_PRIORITY, "du", "-sx0", unit_flag, *paths) if paths else ("", "")
     entries = (entry.partition("\t") for entry in output.split("\0"))
-    return {paths[path]: int(kibibytes) << 10 for kibibytes, _, path in entries if path in paths}
+    return {paths[path]: int(amount) for amount, _, path in entries if path in paths}

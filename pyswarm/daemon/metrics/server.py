@@ -179,7 +179,7 @@ class NodeCollector(Collector):
         yield repairs
         text = "Probed nodes from which or to which the packets of networks are lost"
         yield GaugeMetricFamily("swarm_agent_blocked_peers", text, self._node.blocked_peers)
-        text = "Used share of a disk with the daemon's state, images or volumes"
+        text = "Used share of a disk with the daemon's state, images or volumes: the larger of bytes and inodes"
         disks = GaugeMetricFamily("swarm_agent_disk_used_ratio", text, labels=["path"])
         for path, space in self._node.disks.items():
             disks.add_metric([str(path)], space.share)

@@ -7,10 +7,12 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.docker import engine_swarm
 from core.executors import DOCKER_SNAP
+from core.linux.filesystems import Usage
 from core.model import tunnels
 from core.ports import DATA_PATH_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
 from pyswarm.common import api
+from worker.disks.trend import FULL
 from worker.network import firewall_requirements
 from worker.network.rulesets import Ruleset
 
@@ -218,6 +220,15 @@ def space_findings(free: Mapping[str, int], has_engine: bool = True) -> Iterator
         example = ", for example with `docker image prune`" if has_engine else ""
         advice = f": delete files{example}" if status is not Status.OK else ""
         yield Finding("free space", status, f"{format_size(size)} in {folder}{advice}")
+
+
+def inode_findings(inodes: Mapping[str, Usage]) -> Iterator[Finding]:
+    """Report each folder whose disk has few free inodes."""
+    for folder, usage in inodes.items():
+        if usage.share >= FULL:
+            status = Status.WARNING if usage.free else Status.ERROR
+            advice = "delete files; `du --inodes` counts them"
+            yield Finding("free space", status, f"{usage.free:,} inodes in {folder}: {advice}")
 
 
 def program_findings(missing: Collection[str]) -> Iterator[Finding]:

@@ -14,6 +14,7 @@ import psutil
 
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.linux.conntrack import check_table
+from core.linux.filesystems import space_of
 from core.linux.nftables import Nftables
 from core.model.tunnels import USERSPACE
 from pyswarm.common import api
@@ -27,6 +28,7 @@ from pyswarm.tools.check.findings import (
     Status,
     engine_findings,
     firewall_findings,
+    inode_findings,
     judged,
     port_findings,
     program_findings,
@@ -61,7 +63,9 @@ def quick_findings(engine: api.Info | None, state_dir: Path, ports: Collection[P
     yield from _firewall_findings(ports, has_engine)
     yield from port_findings(ports, _listeners())
     folders = {_existing(Path(path)) for path in (state_dir, (engine or {}).get("DockerRootDir") or state_dir)}
-    yield from space_findings({str(folder): shutil.disk_usage(folder).free for folder in sorted(folders)}, has_engine)
+    spaces = {str(folder): space_of(folder) for folder in sorted(folders)}
+    yield from space_findings({folder: space.bytes.free for folder, space in spaces.items()}, has_engine)
+    yield from inode_findings({folder: space.inodes for folder, space in spaces.items()})
 
 
 def slow_findings(state_dir: Path) -> Iterator[Finding]:

@@ -75,7 +75,7 @@ def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None
         assert "repository files" in cluster.pyswarm("m1", "volume", "target", "check", "checked", check=False)
         filler = cluster.host("m3").path("/var/lib/docker/filler")
         with filler.open("wb") as file:
-            used, free = space_of(filler)
+            used, free = space_of(filler).bytes
             os.posix_fallocate(file.fileno(), 0, int(0.9 * (used + free)) - used)
 
         assert cluster.leader() == "m1"

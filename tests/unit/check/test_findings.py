@@ -3,6 +3,7 @@
 import pytest
 
 from core.clock import SECOND
+from core.linux.filesystems import Usage
 from pyswarm.tools.check.findings import (
     RELAY,
     Finding,
@@ -12,6 +13,7 @@ from pyswarm.tools.check.findings import (
     Status,
     clock_finding,
     engine_findings,
+    inode_findings,
     manager_ports,
     port_findings,
     reply_findings,
@@ -80,6 +82,11 @@ def test_port_of_another_program_is_reported(port, command, status, text):
     (finding,) = port_findings(PORTS, [Listener(port, 7, command)])
     assert finding.status is status
     assert text in finding.details
+
+
+def test_lack_of_inodes_is_reported():
+    found = inode_findings({"/btrfs": Usage(0, 0), "/a": Usage(50, 50), "/b": Usage(90, 10), "/c": Usage(100, 0)})
+    assert [finding.status for finding in found] == [WARNING, ERROR]
 
 
 def test_small_disk_and_slow_disk_are_reported():

@@ -1,16 +1,22 @@
 """Limits of logs, the findings about disks, and what a node deletes when space is short."""
 
+import asyncio
+import os
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
-from core.linux.filesystems import Space
+from core.linux.filesystems import Usage
 from worker.disks.trend import LOGS, SAMPLE_SECONDS, Trend, described
+from worker.disks.watch import DiskWatch
 from worker.executor.docker.config import limited_log_config
 from worker.executor.docker.images import cache_by_build
 from worker.images import cleaning
 from worker.images.local import LocalImage, Unused
 
+LOOP = asyncio.SelectorEventLoop
 GB = 1 << 30
 PLAIN = {"Type": "json-file", "Config": {}}
 LIMITED = {"Type": "json-file", "Config": {"max-file": "5", "max-size": "200"}}
@@ -54,6 +60,24 @@ def test_report_names_the_largest_users():
     )
 
 
+@pytest.mark.parametrize(("inodes", "free", "is_full"), [(12, 0, True), (12, 6, False), (0, 0, False)])
+async def test_lack_of_inodes_is_reported_and_starts_the_clean_up(tmp_path, monkeypatch, inodes, free, is_full):
+    for number in range(9):
+        (tmp_path / f"volumes/cache/{number}").mkdir(parents=True)
+    blocks = {"f_frsize": 4096, "f_blocks": 100, "f_bfree": 90, "f_bavail": 90}
+    disk = SimpleNamespace(**blocks, f_files=inodes, f_ffree=free, f_favail=free)
+    monkeypatch.setattr(os, "statvfs", lambda path: disk)
+    backend = AsyncMock()
+    backend.layers.folder.return_value = tmp_path / "layers"
+    backend.volumes.folder.return_value.path = tmp_path / "volumes"
+    backend.containers.log_folders.return_value = {}
+    watch = DiskWatch(backend, tmp_path, {}, lambda task_id: None)
+    await watch.check()
+    assert cleaning.is_short(tmp_path) == bool(watch.reports) == is_full
+    for report in watch.reports:
+        assert "is 100 % full, with 0 inodes free. The most is in volume cache (10 inodes)" in report.message
+
+
 def test_cache_that_a_users_build_has_made_or_used_is_not_pyswarms():
     def record(name, created, used):
         return {"ID": name, "CreatedAt": f"1970-01-01T00:00:{created}Z", "LastUsedAt": f"1970-01-01T00:00:{used}Z"}
@@ -85,7 +109,7 @@ class Images:
 
 async def test_oldest_images_are_deleted_until_there_is_room_and_none_without_the_leader(monkeypatch):
     images, responses = Images(), [TimeoutError(), ["needed", "elsewhere"]]
-    monkeypatch.setattr(cleaning, "space_of", lambda path: Space(used := 59 + 5 * len(images.present), 100 - used))
+    monkeypatch.setattr(cleaning, "space_of", lambda path: Usage(used := 59 + 5 * len(images.present), 100 - used))
 
     async def ask():
         if isinstance(response := responses.pop(0), Exception):

@@ -1,4 +1,6 @@
-"""The advice for a task whose node cannot fetch an image of the cluster."""
+"""The advice for a task whose node cannot fetch or store an image."""
+
+import pytest
 
 from core.model import ContainerSpec, Node, NodeDescription, Task, TaskSpec, TaskState, TaskStatus
 from manager.diagnosis.remedies import remedy
@@ -15,3 +17,10 @@ def test_advice_names_the_holders_and_no_registry() -> None:
     advice, _ = remedy(View(tables), task)
     assert "let w1 reach their nodes on TCP port 7947" in advice
     assert "registry" not in advice
+
+
+@pytest.mark.parametrize("error", ["mkdir /x: no space left on device", "cannot be pulled: No space left on device"])
+def test_advice_for_a_full_disk_blames_neither_the_spec_nor_the_image(error: str) -> None:
+    task = Task(id="t", status=TaskStatus(state=TaskState.REJECTED, err=error), node_id="n")
+    advice, _ = remedy(View(Tables()), task)
+    assert "no free bytes or inodes" in advice

@@ -1,6 +1,6 @@
 """Finds, adds, tags and removes the cluster's images, and checks the services that name them."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 from core.docker.image_cache import ORIGIN
@@ -127,9 +127,11 @@ def remove_image(tx: Transaction, ref: str) -> None:
     tx.delete(Image, image.id)
 
 
-def prune_images(tx: Transaction, now: int, min_age: int, kept_builds: int, needs_space: bool = False) -> list[Image]:
-    """Delete the unused images, and return them."""
-    unused = unused_images(tx, now, min_age, kept_builds, needs_space)
+def prune_images(
+    tx: Transaction, now: int, min_age: int, kept_builds: int, needs_space: bool = False, spared: Collection[str] = ()
+) -> list[Image]:
+    """Delete the unused images, and return them. The arguments are those of `unused_images`."""
+    unused = unused_images(tx, now, min_age, kept_builds, needs_space, spared)
     for image in unused:
         tx.delete(Image, image.id)
     return unused

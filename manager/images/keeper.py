@@ -5,16 +5,19 @@ from dataclasses import replace
 from heapq import heappop, heappush
 
 from core.clock import MILLISECOND, SECOND
-from core.docker.images import KEPT_BUILDS, MIN_AGE
-from core.model import Image, Node
+from core.docker.images import KEPT_BUILDS, MIN_AGE, is_cluster_image, split_reference
+from core.model import Image, Node, Release
 from manager.images.catalog import prune_images
 from manager.images.holders import is_candidate, is_up, lacking_holders, late_times, next_holders
-from manager.images.usage import last_upload
+from manager.images.usage import abandoned_names, last_upload, users_by_image
+from manager.queries.releases import services_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
 
 CLEAN_UP_DELAY = 600 * SECOND
 """How long (ns) after a change of the store the next clean-up runs."""
+KEPT_AFTER_REMOVAL = 3 * 24 * 3600 * SECOND
+"""How long (ns) the builds of a removed service stay, so that undoing a mistake needs no build."""
 _MAX_WRITTEN_BLOBS = 1_000
 """Limits the images that one turn of the controllers writes, so that they fit into an entry of the Raft log."""
 _LEAST_COST = 50
@@ -31,6 +34,8 @@ class ImageKeeper:
         self._checks: list[tuple[int, str]] = []
         """A heap of the times at which a holder becomes late, with the ids of the images."""
         self._clean_up_at: int | None = None
+        self._kept_until: dict[str, int] = {}
+        """When the builds of each abandoned name are deleted. A new leader starts these periods again."""
         self._paused_until = 0
 
     def start(self, tx: Transaction, now: int) -> int | None:
@@ -43,6 +48,8 @@ class ImageKeeper:
                 self._images.add(event.object.id)
             elif isinstance(event.object, Node):
                 self._node_changed(tx, event, event.object)
+            elif isinstance(release := event.old or event.object, Release):
+                self._release_changed(tx, release, now)
         if self._clean_up_at is None:
             if (events or self._images) and tx.all(Image):
                 self._clean_up_at = now + CLEAN_UP_DELAY
@@ -62,6 +69,13 @@ class ImageKeeper:
             self._images.extend(image.id for image in tx.find(Image, "node", node.id))
         if is_candidate(node) and (old is None or not is_candidate(old)):
             self._images.extend(self._incomplete)
+
+    def _release_changed(self, tx: Transaction, before: Release, now: int) -> None:
+        """Let the next clean-up delete the builds of a removed stack that had a ttl."""
+        if before.expiry is not None and not services_of(tx, before.stack):
+            for reference in filter(is_cluster_image, before.pins):
+                name, _, _ = split_reference(reference)
+                self._kept_until[name] = now
 
     def _place_copies(self, tx: Transaction, now: int) -> None:
         budget = _MAX_WRITTEN_BLOBS
@@ -83,6 +97,9 @@ class ImageKeeper:
                 heappush(self._checks, (late_at, image_id))
 
     def _clean_up(self, tx: Transaction, now: int) -> None:
-        prune_images(tx, now, MIN_AGE, KEPT_BUILDS)
+        abandoned = abandoned_names(tx.all(Image), users_by_image(tx))
+        self._kept_until = {name: self._kept_until.get(name, now + KEPT_AFTER_REMOVAL) for name in abandoned}
+        spared = {name for name, until in self._kept_until.items() if now < until}
+        prune_images(tx, now, MIN_AGE, KEPT_BUILDS, spared=spared)
         has_young = any(now - last_upload(image) < MIN_AGE for image in tx.all(Image))
-        self._clean_up_at = now + CLEAN_UP_DELAY if has_young else None
+        self._clean_up_at = now + CLEAN_UP_DELAY if has_young or spared else None

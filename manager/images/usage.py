@@ -3,10 +3,13 @@
 import re
 import zlib
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from enum import IntEnum
+from typing import NamedTuple
 
 from core.docker.image_cache import ORIGIN
 from core.docker.images import (
+    BUILD_INPUTS,
     CLUSTER_REGISTRY,
     KEPT_BUILDS,
     MIN_AGE,
@@ -17,11 +20,13 @@ from core.docker.images import (
     reference_of,
     without_tag,
 )
-from core.model import Image, Router, TaskSpec
+from core.model import Image, Release, Router, Service, TaskSpec
 from core.settings.labels import STACK, STACK_RECORD
+from core.settings.releases import ACTIVE, State
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy
-from manager.queries.releases import kept_specs, pins
+from manager.orchestrator.update_status import is_unfinished
+from manager.queries.releases import kept_specs, last_change, pins, releases_of
 from manager.queries.tasks import is_dead
 from manager.state.store import View
 
@@ -33,10 +38,34 @@ Users = Mapping[str, Sequence[str]]
 """Maps references of images to descriptions of their users, such as `service web`."""
 
 
+class Need(IntEnum):
+    """How much an image is needed."""
+
+    NONE = 0
+    HISTORY = 1
+    """A rollback to an older release would use it."""
+    ROLLBACK = 2
+    """A rollback of the last change would use it."""
+    CURRENT = 3
+    """It runs, or the cluster may start it without a user's command."""
+
+
+class _Use(NamedTuple):
+    reference: str
+    user: str
+    need: Need = Need.CURRENT
+
+
+def needs_by_image(view: View) -> Mapping[str, Need]:
+    """Map the references of the used images to their greatest need."""
+    uses = sorted(_uses(view), key=lambda use: use.need)
+    return {use.reference: use.need for use in uses}
+
+
 def users_by_image(view: View) -> Users:
     found: dict[str, dict[str, None]] = defaultdict(dict)
-    for reference, user in _uses(view):
-        found[reference][user] = None
+    for use in _uses(view):
+        found[use.reference][use.user] = None
     return {reference: list(users) for reference, users in found.items()}
 
 
@@ -57,25 +86,41 @@ def needed_in_engines(view: View) -> tuple[str, ...]:
 
 
 def unused_images(
-    view: View, now: int, min_age: int = MIN_AGE, kept_builds: int = KEPT_BUILDS, needs_space: bool = False
+    view: View,
+    now: int,
+    min_age: int = MIN_AGE,
+    kept_builds: int = KEPT_BUILDS,
+    needs_space: bool = False,
+    spared: Collection[str] = (),
 ) -> list[Image]:
     """Return the images that nothing uses, except the last builds of each name and images younger than `min_age`.
 
-    With `needs_space`, earlier builds are returned at any age.
+    With `needs_space`, earlier builds are returned at any age. The `abandoned_names` keep no last builds, unless
+    they are `spared`.
     """
     images = sorted(view.all(Image), key=lambda image: (-image.pushed_at, image.id))
     users = users_by_image(view) if images else {}
+    abandoned = abandoned_names(images, users).difference(spared)
     builds: dict[str, int] = defaultdict(int)
     unused = []
     for image in images:
         # Earlier versions of a project's files may contain passwords, so they are not kept without a use.
         is_build = bool(image.pushed_at and image.holders) and not image.spec.labels.keys() & {PROJECT_PATH, ORIGIN}
         builds[image.spec.name] += is_build
-        is_young = now - last_upload(image) < min_age and not (is_build and needs_space)
-        is_recent = is_young or (is_build and builds[image.spec.name] <= kept_builds)
+        is_last = is_build and builds[image.spec.name] <= kept_builds
+        is_earlier = is_build and not is_last
+        is_young = now - last_upload(image) < min_age and not (is_earlier and needs_space)
+        is_recent = is_young or (is_last and image.spec.name not in abandoned)
         if not is_recent and reference_of(image.spec) not in users:
             unused.append(image)
     return unused
+
+
+def abandoned_names(images: Sequence[Image], users: Users) -> set[str]:
+    """Return the names that have only unused builds of a stack, as after the removal of their service."""
+    used = {image.spec.name for image in images if reference_of(image.spec) in users}
+    pushed_by_hand = {image.spec.name for image in images if BUILD_INPUTS not in image.spec.labels}
+    return {image.spec.name for image in images} - used - pushed_by_hand
 
 
 def last_copies_on(view: View, node_id: str) -> list[Image]:
@@ -90,27 +135,40 @@ def last_upload(image: Image) -> int:
     return image.pushed_at or min((holder.since for holder in image.holders), default=image.meta.created_at)
 
 
-def _uses(view: View) -> Iterator[tuple[str, str]]:
+def _uses(view: View) -> Iterator[_Use]:
     for service in view.services():
         current = _references(view, service.spec.task)
-        yield from ((reference, f"service {service.spec.name}") for reference in current)
+        yield from (_Use(reference, f"service {service.spec.name}") for reference in current)
         for reference in _references(view, service.previous_spec.task) if service.previous_spec is not None else ():
             if reference not in current:
-                yield reference, f"the previous spec of service {service.spec.name}"
+                yield _Use(reference, f"the previous spec of service {service.spec.name}", _need_of_previous(service))
     for (service_id, version), spec in view.specs().items():
         owner = view.service(service_id)
         if references := set(images_of(spec)).difference(images_of(owner.spec.task) if owner is not None else ()):
             tasks = (task for task in view.tasks_of_service(service_id) if task.spec_version == version)
             if task := next((task for task in tasks if not is_dead(task)), None):
-                yield from ((reference, f"a task of service {task.service_name}") for reference in references)
+                yield from (_Use(reference, f"a task of service {task.service_name}") for reference in references)
     for router in view.all(Router):
         if is_cluster_image(router.spec.image):
-            yield without_tag(router.spec.image), "the router's settings"
-    yield from ((pin, f"release {release.number} of stack {release.stack}") for pin, release in pins(view))
+            yield _Use(without_tag(router.spec.image), "the router's settings")
+    needs = {release.id: _need_of_release(view, release) for release in view.all(Release)}
+    for pin, release in pins(view):
+        yield _Use(pin, f"release {release.number} of stack {release.stack}", needs[release.id])
     for config in view.configs():
         if config.spec.name.endswith(STACK_RECORD) and STACK in config.spec.labels:
             user = f"the rollback of stack {config.spec.labels[STACK]}"
-            yield from ((reference, user) for reference in _in_record(config.spec.data))
+            yield from (_Use(reference, user) for reference in _in_record(config.spec.data))
+
+
+def _need_of_previous(service: Service) -> Need:
+    return Need.CURRENT if is_unfinished(service) or service.canary is not None else Need.ROLLBACK
+
+
+def _need_of_release(view: View, release: Release) -> Need:
+    if release.state != State.SUCCEEDED:  # its revert, or that of the next release, restores its earlier specs
+        return Need.CURRENT
+    ended = [item for item in releases_of(view, release.stack) if item.state not in ACTIVE]
+    return Need.ROLLBACK if release is last_change(ended) else Need.HISTORY
 
 
 def _references(view: View, spec: TaskSpec) -> list[str]:

@@ -7,7 +7,8 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from core.codec import dump, load
-from core.model import Expiry, Release, ReleasedService, ReleaseSpecs, Service, ServiceSpec, Volume
+from core.docker.images import is_cluster_image
+from core.model import Expiry, Image, Release, ReleasedService, ReleaseSpecs, Service, ServiceSpec, Volume
 from core.settings.defaults import without_defaults
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
@@ -87,7 +88,13 @@ def last_change(releases: Sequence[Release]) -> Release | None:
 def restorable(view: View, releases: Sequence[Release]) -> list[Release]:
     """Return those of a stack's releases that a rollback with a number can restore."""
     history = (view.cluster and view.cluster.spec.release_history) or 0
-    return [item for item in releases if item.state == State.SUCCEEDED and item.has_specs][:history]
+    kept = [item for item in releases if item.state == State.SUCCEEDED and item.has_specs][:history]
+    return [item for item in kept if _has_images(view, item)]
+
+
+def _has_images(view: View, release: Release) -> bool:
+    """Return whether the release's images still exist. A push at a team's quota deletes those of old releases."""
+    return all(view.named(Image, pin) is not None for pin in release.pins if is_cluster_image(pin))
 
 
 def pins(view: View) -> Iterator[tuple[str, Release]]:

@@ -17,6 +17,7 @@ from manager.state.store import Transaction
 from manager.state.store.kinds import without_key
 from manager.state.version_skew import check_kind
 from manager.teams import policy
+from manager.teams.image_eviction import make_room
 from manager.teams.quota import within_quota
 
 
@@ -30,6 +31,7 @@ class ImageCalls(ControlBase):
 
         def add(tx: Transaction) -> str:
             policy.check_object(tx, spec)
+            make_room(tx, spec, now)
             with within_quota(tx, spec.name):
                 return catalog.add_image(tx, made_id, key, spec, node_id, now)
 

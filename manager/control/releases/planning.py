@@ -212,7 +212,7 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
         if target is None:
             raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
         if target not in (kept := restorable(view, releases)):
-            reason = "its specs are no longer kept" if target.state == State.SUCCEEDED else "it has not succeeded"
+            reason = "it is no longer kept" if target.state == State.SUCCEEDED else "it has not succeeded"
             others = f"choose {', '.join(str(item.number) for item in kept)}"
             advice = others if kept else "to keep future releases, run `pyswarm update --release-history 5`"
             raise FailedPrecondition(f"release {number} of {stack} cannot be restored, because {reason}: {advice}")

@@ -8,6 +8,7 @@ from contextlib import contextmanager, nullcontext
 from functools import cached_property
 from typing import Protocol
 
+from core.docker.images import BUILD_INPUTS
 from core.docker.oci import Descriptor, architecture_name
 from core.errors import FailedPrecondition, PermissionDenied, PyswarmError
 from pyswarm.client.connection import Client
@@ -19,8 +20,6 @@ from pyswarm.client.progress.report import Line
 from pyswarm.common import api
 from pyswarm.common.builds.docker import Output
 
-INPUTS = "pyswarm.build-inputs"
-"""The label of a stored image with the digest of its build's inputs."""
 _STEP = re.compile(r"#\d+ (\[[^]]*\d+/\d+\] .*)|(Step \d+/\d+ .*)")
 """The first line of a step, with and without BuildKit."""
 _KEPT_LINES = 100
@@ -61,7 +60,7 @@ class Building:
         return [
             image
             for image in self._stored
-            if inputs.digest and image["Labels"].get(INPUTS) == inputs.digest and image["Copies"]
+            if inputs.digest and image["Labels"].get(BUILD_INPUTS) == inputs.digest and image["Copies"]
             if inputs.build.platforms or any(item["Architecture"] in self._nodes for item in image["Platforms"])
         ]
 
@@ -79,7 +78,7 @@ class Building:
             built = self._build(builder, inputs, platform, known)
             _check_platform(platform, built.manifests)
             manifests += built.manifests
-        labels = {INPUTS: digest} if inputs.is_unchanged() else {}
+        labels = {BUILD_INPUTS: digest if inputs.is_unchanged() else ""}
         if len(platforms) == 1:
             labels[ENGINE_ID] = built.image_id
         if not manifests:

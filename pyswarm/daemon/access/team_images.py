@@ -78,8 +78,10 @@ class TeamBlobs(AdminBlobCalls):
         self._uploads[UploadKey(self._caller.user_id, digest)] = Upload(size, monotonic())
 
     def _forget_old_uploads(self) -> None:
+        """Forget expired uploads. Also forget those in images, which would count again after the image's deletion."""
         for key, upload in list(self._uploads.items()):
-            if monotonic() - upload.written_at > _UPLOAD_SECONDS:
+            is_stored = key.user_id == self._caller.user_id and self._is_in_image(key.digest)
+            if is_stored or monotonic() - upload.written_at > _UPLOAD_SECONDS:
                 del self._uploads[key]
 
     async def _counted(self, chunks: AsyncIterable[bytes], key: UploadKey) -> AsyncIterator[bytes]:

@@ -1,0 +1,79 @@
+"""Deletes a team's old images when a push would exceed its quota."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from core.docker.images import BUILD_INPUTS, MIN_AGE, PROJECT_PATH, images_of, reference_of
+from core.model import Image, ImageSpec
+from core.settings.teams import is_own, stack_of
+from manager.images.catalog import stored_size
+from manager.images.usage import Need, last_upload, needs_by_image
+from manager.queries.releases import newest_release
+from manager.queries.teams import team_of
+from manager.state.store import Transaction, View
+
+
+def make_room(tx: Transaction, new: ImageSpec, now: int) -> None:
+    """Delete images until `new` fits into its team's quota. Delete none if that is not enough."""
+    team = team_of(tx, new.name)
+    if team is None or not team.spec.quota.image_bytes:
+        return
+    stored = [image for image in tx.all(Image) if is_own(team.spec, image.spec.name)]
+    after_push = [*stored, Image(spec=new)]
+    size = stored_size(after_push)
+    excess = size - team.spec.quota.image_bytes
+    if excess > 0 and size > stored_size(stored):
+        candidates = _candidates(tx, stored, stack_of(new.name), now)
+        _delete(tx, _enough_for(excess, candidates, after_push))
+
+
+def _candidates(view: View, images: Sequence[Image], pushing_stack: str, now: int) -> list[Image]:
+    """Return the images that may be deleted: the least needed first, and among these the oldest."""
+    needs = needs_by_image(view)
+
+    def need_of(image: Image) -> Need:
+        return needs.get(reference_of(image.spec), Need.NONE)
+
+    found = [image for image in images if _is_dispensable(image, need_of(image), pushing_stack)]
+    found = [image for image in found if not _awaits_release(view, image, now)]
+    return sorted(found, key=lambda image: (need_of(image), last_upload(image), image.id))
+
+
+def _is_dispensable(image: Image, need: Need, pushing_stack: str) -> bool:
+    if need is Need.NONE:  # a user may keep a tagged image for later, and can remove it
+        is_from_stack = BUILD_INPUTS in image.spec.labels or PROJECT_PATH in image.spec.labels
+        return is_from_stack or not image.tags
+    if need is Need.ROLLBACK:  # a preview must not take away the rollback of production
+        return stack_of(image.spec.name) == pushing_stack
+    return need is Need.HISTORY
+
+
+def _awaits_release(view: View, image: Image, now: int) -> bool:
+    """Return whether the image may belong to a deployment that is still pushing its other images."""
+    release = newest_release(view, stack_of(image.spec.name))
+    released_at = release.meta.created_at if release else 0
+    return last_upload(image) > max(released_at, now - MIN_AGE)
+
+
+def _enough_for(excess: int, candidates: Sequence[Image], images: Sequence[Image]) -> list[Image]:
+    """Return the first candidates that free `excess` bytes of `images`; none if all of them free less."""
+    users = Counter(blob.digest for image in images for blob in image.spec.blobs)
+    chosen = []
+    for image in candidates:
+        chosen.append(image)
+        users.subtract(blob.digest for blob in image.spec.blobs)
+        excess -= sum(blob.size for blob in image.spec.blobs if not users[blob.digest])
+        if excess <= 0:
+            # An image frees nothing if others keep all its blobs.
+            return [item for item in chosen if not all(users[blob.digest] for blob in item.spec.blobs)]
+    return []
+
+
+def _delete(tx: Transaction, images: Sequence[Image]) -> None:
+    """Delete the images, and the previous specs that name them."""
+    for image in images:
+        tx.delete(Image, image.id)
+    deleted = {reference_of(image.spec) for image in images}
+    for service in list(tx.services()):
+        if service.previous_spec is not None and deleted.intersection(images_of(service.previous_spec.task)):
+            tx.change(service, previous_spec=None)

@@ -40,3 +40,7 @@ class Node:
     """None until the node has had an encrypted network."""
     unreachable_peers: tuple[str, ...] = ()
     """The ids of the nodes with which the tunnel's handshakes fail."""
+    machine_id: str = ""
+    """Identifies the hardware that runs the node; empty if unknown."""
+    clones: tuple[str, ...] = ()
+    """The addresses of other running machines that have a copy of the node's state."""

@@ -3308,6 +3308,7 @@ class VolumeTransfer(_message.Message):
     NODE_IS_OFF_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
     DATA_AT_FIELD_NUMBER: _builtins.int
+    RESTORED_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     to_node: _builtins.str
     step: _builtins.int
@@ -3320,6 +3321,7 @@ class VolumeTransfer(_message.Message):
     node_is_off: _builtins.bool
     attempt: _builtins.int
     data_at: _builtins.int
+    restored_id: _builtins.str
     def __init__(
         self,
         *,
@@ -3335,10 +3337,11 @@ class VolumeTransfer(_message.Message):
         node_is_off: _builtins.bool = ...,
         attempt: _builtins.int = ...,
         data_at: _builtins.int = ...,
+        restored_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3353,10 +3356,12 @@ class BackupSnapshot(_message.Message):
     SIZE_FIELD_NUMBER: _builtins.int
     TAG_FIELD_NUMBER: _builtins.int
     PARTNERS_FIELD_NUMBER: _builtins.int
+    IS_MANUAL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     at: _builtins.int
     size: _builtins.int
     tag: _builtins.str
+    is_manual: _builtins.bool
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3367,10 +3372,11 @@ class BackupSnapshot(_message.Message):
         size: _builtins.int = ...,
         tag: _builtins.str = ...,
         partners: _abc.Iterable[_builtins.str] | None = ...,
+        is_manual: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "partners", b"partners", "size", b"size", "tag", b"tag"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "is_manual", b"is_manual", "partners", b"partners", "size", b"size", "tag", b"tag"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3393,6 +3399,7 @@ class VolumeRuns(_message.Message):
     HOSTNAME_FIELD_NUMBER: _builtins.int
     PARTNERS_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
+    IS_MANUAL_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3405,6 +3412,7 @@ class VolumeRuns(_message.Message):
     schedule: _builtins.str
     hostname: _builtins.str
     pause: _builtins.int
+    is_manual: _builtins.bool
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3423,10 +3431,11 @@ class VolumeRuns(_message.Message):
         hostname: _builtins.str = ...,
         partners: _abc.Iterable[_builtins.str] | None = ...,
         pause: _builtins.int = ...,
+        is_manual: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "partners", b"partners", "pause", b"pause", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3532,9 +3541,11 @@ class BackupTargetSpec(_message.Message):
     LABELS_FIELD_NUMBER: _builtins.int
     URL_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
+    MIN_KEEP_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     url: _builtins.str
     secret: _builtins.str
+    min_keep: _builtins.str
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -3544,10 +3555,11 @@ class BackupTargetSpec(_message.Message):
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         url: _builtins.str = ...,
         secret: _builtins.str = ...,
+        min_keep: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["labels", b"labels", "name", b"name", "secret", b"secret", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["labels", b"labels", "min_keep", b"min_keep", "name", b"name", "secret", b"secret", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3837,6 +3849,8 @@ class VolumeJob(_message.Message):
     WITHOUT_LOCK_FIELD_NUMBER: _builtins.int
     PARTNERS_FIELD_NUMBER: _builtins.int
     RUN_ID_FIELD_NUMBER: _builtins.int
+    IS_MANUAL_FIELD_NUMBER: _builtins.int
+    MIN_KEEP_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     kind: _builtins.int
     volume_id: _builtins.str
@@ -3855,6 +3869,8 @@ class VolumeJob(_message.Message):
     keeps_all: _builtins.bool
     without_lock: _builtins.bool
     run_id: _builtins.str
+    is_manual: _builtins.bool
+    min_keep: _builtins.str
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
     @_builtins.property
@@ -3885,10 +3901,12 @@ class VolumeJob(_message.Message):
         without_lock: _builtins.bool = ...,
         partners: _abc.Iterable[_builtins.str] | None = ...,
         run_id: _builtins.str = ...,
+        is_manual: _builtins.bool = ...,
+        min_keep: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "is_manual", b"is_manual", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "min_keep", b"min_keep", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4324,6 +4342,8 @@ class BackupTarget(_message.Message):
     CLUSTER_BACKUP_FIELD_NUMBER: _builtins.int
     CHECK_FIELD_NUMBER: _builtins.int
     PASSED_CHECKS_FIELD_NUMBER: _builtins.int
+    FAILED_REPOSITORIES_FIELD_NUMBER: _builtins.int
+    DAMAGED_REPOSITORIES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     passed_checks: _builtins.int
     @_builtins.property
@@ -4334,6 +4354,10 @@ class BackupTarget(_message.Message):
     def cluster_backup(self) -> Global___VolumeRuns: ...
     @_builtins.property
     def check(self) -> Global___VolumeRuns: ...
+    @_builtins.property
+    def failed_repositories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def damaged_repositories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -4343,10 +4367,12 @@ class BackupTarget(_message.Message):
         cluster_backup: Global___VolumeRuns | None = ...,
         check: Global___VolumeRuns | None = ...,
         passed_checks: _builtins.int = ...,
+        failed_repositories: _abc.Iterable[_builtins.str] | None = ...,
+        damaged_repositories: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "id", b"id", "meta", b"meta", "passed_checks", b"passed_checks", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "damaged_repositories", b"damaged_repositories", "failed_repositories", b"failed_repositories", "id", b"id", "meta", b"meta", "passed_checks", b"passed_checks", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,7 +15,12 @@ STANDBY = "standby"
 INCOMING = "incoming"
 """The id of the copy that a move or restore fills on its target node."""
 LATEST = "latest"
-"""Stands for the newest snapshot in a backup repository."""
+"""Stands for a volume's newest own snapshot in its backup repository."""
+
+
+def volume_id_in(tag: str) -> str:
+    """Return the id of the volume that has this `Volume.data_tag`."""
+    return tag.rpartition("-")[0]
 
 
 # Stored by the managers
@@ -87,6 +92,8 @@ class VolumeTransfer:
     """Counts the moves that a drain has tried in a row, from 1. 0 if a user has requested the transfer."""
     data_at: int = 0
     """The time of the restored data, once it has been copied."""
+    restored_id: str = ""
+    """The id of the restored snapshot, once it has been copied."""
 
     @property
     def is_active(self) -> bool:
@@ -107,6 +114,12 @@ class BackupSnapshot:
     """The `Volume.data_tag` at the time of the backup."""
     partners: tuple[str, ...] = ()
     """The names of the other volumes that were copied in the same pause. Their snapshots have the same time."""
+    is_manual: bool = False
+    """Whether a user or a release has requested the backup."""
+
+    @property
+    def volume_id(self) -> str:
+        return volume_id_in(self.tag)
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +147,8 @@ class VolumeRuns:
     """The cron expression with its time zone; empty for an interval."""
     hostname: str = ""
     """The standby node's name, for messages after the node's removal."""
+    is_manual: bool = False
+    """Whether a user or a release has requested the latest backup, which then stays for a week at least."""
     partners: tuple[str, ...] = ()
     """The names of the other volumes of the latest run. All are copied in one pause."""
     pause: int = 0
@@ -184,6 +199,8 @@ class BackupTargetSpec:
     repository `URL/NAME`."""
     secret: str = ""
     """The name of a secret with lines such as `RESTIC_PASSWORD=...`. Its newest version is used."""
+    min_keep: str = ""
+    """The snapshots that stay whatever a plan's `keep` says, such as `7d,4w`, or `off`. Empty for the default."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,6 +258,16 @@ class Volume:
         """Identifies the present data in backups, so that backups after an empty start do not displace earlier ones."""
         return f"{self.id}-{self.first_generation}"
 
+    @property
+    def own_snapshots(self) -> list[BackupSnapshot]:
+        """The snapshots without those of volumes that only have the same name, such as in another cluster."""
+        return [item for item in self.snapshots if item.volume_id == self.id]
+
+    @property
+    def newest_snapshot(self) -> BackupSnapshot:
+        """The newest own snapshot; `snapshots` must not be empty. A trial recovery has only the original's."""
+        return (self.own_snapshots or self.snapshots)[-1]
+
 
 @dataclass(frozen=True, slots=True)
 class BackupTarget:
@@ -254,6 +281,10 @@ class BackupTarget:
     """The checks of all repositories. `data_at` is the time of the last one that has passed."""
     passed_checks: int = 0
     """Selects the part of the data that the next check reads."""
+    failed_repositories: tuple[str, ...] = ()
+    """The names of the repositories whose latest check has failed."""
+    damaged_repositories: tuple[str, ...] = ()
+    """Those of `failed_repositories` in which a check has found errors."""
 
     def repository(self, name: str) -> str:
         return f"{self.spec.url.rstrip('/')}/{name}"
@@ -325,7 +356,7 @@ class VolumeJobStatus:
     data_at: int = 0
     """For BACKUP and SEND_STANDBY: the time of the copied data."""
     snapshots: tuple[BackupSnapshot, ...] = ()
-    """For BACKUP: the newest snapshots in the repository, oldest first."""
+    """For BACKUP: the newest snapshots in the repository, oldest first. For RESTORE: the restored one."""
     is_remote: bool = False
     """For CHECK_BACKUP: the repository is on another machine, judging by its URL and its filesystem."""
     pause: int = 0
@@ -422,7 +453,8 @@ class VolumeJob:
     credentials: bytes = field(default=b"", repr=False)
     """The data of the backup target's secret."""
     tag: str = ""
-    """For BACKUP: the tag of the new snapshot. Retention applies only to snapshots with this tag."""
+    """For BACKUP: the tag of the new snapshot. Retention applies only to snapshots with this tag. For
+    CHECK_BACKUP, and RESTORE from LATEST: if set, only snapshots of the volume in this tag count."""
     snapshot: str = ""
     of_volume: str = ""
     """For RESTORE from STANDBY: the volume whose standby copy is used."""
@@ -432,6 +464,10 @@ class VolumeJob:
     """For BACKUP: delete no snapshot, because a check reads the repository."""
     without_lock: bool = False
     """For RESTORE: write nothing to the repository."""
+    is_manual: bool = False
+    """For BACKUP: see `VolumeRuns.is_manual`."""
+    min_keep: str = ""
+    """For BACKUP: the minimum retention, like `BackupTargetSpec.min_keep`; empty for none."""
     partners: tuple[str, ...] = ()
     """For backups and standby copies: the names of the other volumes that are copied in the same pause."""
     run_id: str = ""

@@ -1,11 +1,18 @@
 """Reads the secret of a backup target, which has restic's environment variables."""
 
 import re
+from base64 import b64decode
+from collections.abc import Mapping
 
 from core.errors import InvalidArgument
 from core.text import decode_text
 
-_REQUIRED = "RESTIC_PASSWORD"
+PASSWORD = "RESTIC_PASSWORD"  # noqa: S105
+SSH_KEY = "SSH_KEY"
+SSH_KNOWN_HOSTS = "SSH_KNOWN_HOSTS"
+SSH_FILES = (SSH_KEY, SSH_KNOWN_HOSTS)
+"""These variables are for ssh, and have the content of a file in Base64."""
+_COMMENT = re.compile(r"\s#")
 _LINE = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1(?:\s+#.*)?""")
 _PREFIXES = ("RESTIC_", "AWS_", "AZURE_", "B2_", "GOOGLE_", "OS_", "ST_", "RCLONE_")
@@ -14,8 +21,8 @@ _NETWORK = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE")
 _REPLACED = {
     "RESTIC_REPOSITORY": "the backup target has the URL",
     "RESTIC_REPOSITORY_FILE": "the backup target has the URL",
-    "RESTIC_PASSWORD_FILE": f"use {_REQUIRED}",
-    "RESTIC_PASSWORD_COMMAND": f"use {_REQUIRED}",
+    "RESTIC_PASSWORD_FILE": f"use {PASSWORD}",
+    "RESTIC_PASSWORD_COMMAND": f"use {PASSWORD}",
 }
 
 
@@ -32,26 +39,59 @@ def parse(data: bytes) -> dict[str, str]:
             continue
         try:
             name, value = _variable(line)
+            if name in SSH_FILES:
+                _ssh_file(name, value)
             if variables.setdefault(name, value) != value:
                 raise InvalidArgument("an earlier line gives this variable another value: remove one of them")
         except InvalidArgument as error:
             raise InvalidArgument(f"line {number} of the secret: {error.message}") from None
-    if not variables.get(_REQUIRED):
-        raise InvalidArgument(f"the secret has no password for the backups: add a line {_REQUIRED}=...")
+    if not variables.get(PASSWORD):
+        raise InvalidArgument(f"the secret has no password for the backups: add a line {PASSWORD}=...")
     return variables
+
+
+def lines_with_false_comments(data: bytes) -> list[int]:
+    """Return the numbers of the lines whose value includes a text that a shell would take for a comment."""
+    numbers = []
+    for number, text in enumerate(decode_text(data, "the secret").split("\n"), 1):
+        found = _LINE.fullmatch(text.strip())
+        if found and not _QUOTED.fullmatch(found[2]) and _COMMENT.search(text):
+            numbers.append(number)
+    return numbers
+
+
+def is_sftp(url: str) -> bool:
+    return url.startswith("sftp:")
+
+
+def ssh_files(variables: Mapping[str, str]) -> dict[str, bytes]:
+    """Return the contents of the files for ssh, by variable. Raises InvalidArgument."""
+    return {name: _ssh_file(name, variables[name]) for name in SSH_FILES if name in variables}
+
+
+def _ssh_file(name: str, value: str) -> bytes:
+    try:
+        content = b64decode(value, validate=True)
+    except ValueError:
+        content = b""
+    if not content:
+        raise InvalidArgument(f"{name} takes a file's content in Base64: use the output of `base64 -w0 FILE`")
+    if name == SSH_KEY and b"PRIVATE KEY" not in content:
+        raise InvalidArgument(f"{name} is not a private key: use the key's file without the ending .pub")
+    return content
 
 
 def _variable(line: str) -> tuple[str, str]:
     found = _LINE.fullmatch(line)
     if found is None:
-        raise InvalidArgument(f"write it like KEY=VALUE, for example {_REQUIRED}=...")
+        raise InvalidArgument(f"write it like KEY=VALUE, for example {PASSWORD}=...")
     name, value = found.groups()
     if name in _REPLACED:
         raise InvalidArgument(f"remove {name}: {_REPLACED[name]}")
-    if not name.startswith(_PREFIXES) and name.upper() not in _NETWORK:
+    if not name.startswith(_PREFIXES) and name.upper() not in _NETWORK and name not in SSH_FILES:
         raise InvalidArgument(
             f"this is not a variable of restic: use names that begin with {', '.join(_PREFIXES)}, "
-            f"or {', '.join(_NETWORK)}"
+            f"or {', '.join(_NETWORK + SSH_FILES)}"
         )
     if not value.startswith(('"', "'")):
         return name, value

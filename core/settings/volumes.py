@@ -4,6 +4,7 @@ import hashlib
 import json
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import lru_cache, partial
@@ -37,6 +38,8 @@ MOVE_ON_DRAIN = "pyswarm.move-volumes"
 HOMES, RSYNC, RESTIC, BACKUP_CHECKS = "homes", "rsync", "restic", "backup-checks"
 """The values of `NodeDescription.volume_features`. A node with HOMES reports its volumes and follows orders."""
 
+TEAMS_MIN_KEEP = "7d"
+"""The minimum retention of teams' volumes on a backup target that sets none."""
 SHORTEST_INTERVAL = 10 * SECOND
 _DAY = 24 * 3600 * SECOND
 _OFF = "off"
@@ -209,6 +212,20 @@ def _interval(text: str) -> int:
     if interval < SHORTEST_INTERVAL:
         raise InvalidArgument("the interval must be at least 10s")
     return interval
+
+
+def parse_min_keep(text: str) -> dict[str, int]:
+    """Return the counts of a minimum retention; none for `off` or an empty text. Raises InvalidArgument."""
+    if not text or _is_off(text):
+        return {}
+    with suppress(InvalidArgument):
+        counts = _retention(text)
+        if "last" not in counts:  # a quick series of backups would displace these
+            return counts
+    raise InvalidArgument(
+        f"invalid minimum retention {text!r}: give numbers of hours, days, weeks, months or years (h, d, w, m, y), "
+        "such as 7d,4w, or off"
+    )
 
 
 def _retention(text: str) -> dict[str, int]:

@@ -9,6 +9,7 @@ from core.errors import InvalidArgument
 from core.levels import LEVEL_0_3
 from core.model import Cluster, HostPath, Node, NodeVolumes, Task, Volume, VolumeOrders
 from core.settings.paths import MAX_PATHS
+from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import HOMES, is_name
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.queries.nodes import has_feature
@@ -17,7 +18,6 @@ from manager.state.store import Commit, Event, EventKind, View
 from manager.state.store.kinds import STORED
 from manager.state.store.level import level_of
 from manager.storage.volumes.orders import orders_for
-from manager.storage.volumes.runs import MAX_SNAPSHOTS
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 

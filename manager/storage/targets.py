@@ -1,17 +1,18 @@
 """Decides when the leader backs up the cluster and checks a backup target, and finds what is wrong with either."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.model import BackupTarget, Volume, VolumeRuns
+from core.model import BackupTarget, Volume, VolumeJobStatus, VolumeRuns
 from core.settings.volumes import BackupPlan, parse_backup
 from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind
 from manager.state.store import Transaction, View, lookup
 from manager.storage.volumes.commands import check_target_unused
 from manager.storage.volumes.problems import of_runs
-from manager.storage.volumes.runs import due_time, started
+from manager.storage.volumes.runs import due_time, finished, started
 
 CLUSTER_REPOSITORY = "_cluster"
 """No volume can have this name."""
@@ -21,6 +22,15 @@ REQUESTED = "requested"
 """The id of a run that a user has requested."""
 _CHECK_INTERVAL = 7 * 24 * 3600 * SECOND
 _CHECK_RETRY = 3600 * SECOND
+_WHOLE = "1/1"
+
+
+class CheckFailure(NamedTuple):
+    name: str
+    """The repository's name."""
+    error: str
+    is_damage: bool = False
+    """False if the repository could not be read, such as after a timeout."""
 
 
 def cluster_plan(view: View) -> tuple[BackupTarget, BackupPlan] | None:
@@ -37,20 +47,60 @@ def backup_time(runs: VolumeRuns, plan: BackupPlan, now: int) -> int:
 
 def check_time(view: View, target: BackupTarget) -> int | None:
     """Return when (ns) the next check of the target is due; None if there is none."""
-    runs, interval = target.check, view.cluster and view.cluster.spec.backup_check
-    interval = _CHECK_INTERVAL if interval is None else interval
+    runs, interval = target.check, _check_interval(view)
     if runs.run_id:
         return 0
     if not interval or not repositories_on(view, target):
         return None
-    pause = min(_CHECK_RETRY << min(runs.failures - 1, 20), interval) if runs.failures else interval
+    pause = min(_backoff(runs), interval) if runs.failures else interval
     return (runs.finished_at or target.meta.created_at) + pause
 
 
-def part_to_check(target: BackupTarget) -> str:
-    """Return the part of the data that a check reads, in restic's form. After a failure, it reads everything."""
-    is_whole = target.check.run_id == REQUESTED or target.check.failures
-    return "1/1" if is_whole else f"{target.passed_checks % PARTS + 1}/{PARTS}"
+def _check_interval(view: View) -> int:
+    interval = view.cluster.spec.backup_check if view.cluster is not None else None
+    return _CHECK_INTERVAL if interval is None else interval
+
+
+def _backoff(runs: VolumeRuns) -> int:
+    return _CHECK_RETRY << min(runs.failures - 1, 20)
+
+
+def _is_retry(view: View, target: BackupTarget) -> bool:
+    """Return whether the due check comes before its regular time, because the last one has failed."""
+    return bool(target.check.failures) and _backoff(target.check) < _check_interval(view)
+
+
+def parts_to_check(view: View, target: BackupTarget) -> dict[str, str]:
+    """Return the repositories that the due check reads, each with its part of the data in restic's form.
+
+    Downloads can cost money. So a retry skips the repositories that have passed, and only damaged ones are read whole.
+    """
+    names = repositories_on(view, target)
+    is_cause_unknown = target.check.failures and not target.failed_repositories  # before feature level 7
+    if target.check.run_id == REQUESTED or is_cause_unknown:
+        return dict.fromkeys(names, _WHOLE)
+    if _is_retry(view, target):
+        names = [name for name in names if name in target.failed_repositories]
+    part = f"{target.passed_checks % PARTS + 1}/{PARTS}"
+    return {name: _WHOLE if name in target.damaged_repositories else part for name in names}
+
+
+def checked(view: View, target: BackupTarget, failures: Sequence[CheckFailure], now: int) -> BackupTarget:
+    """Return the target with the result of its check. A repository counts as damaged until it passes."""
+    status = VolumeJobStatus(data_at=target.check.started_at)
+    if failures:
+        more = f" ({len(failures) - 1} more repositories have failed)" if len(failures) > 1 else ""
+        status = VolumeJobStatus(error=f"repository {failures[0].name}: {failures[0].error}{more}")
+    # A lasting fault of one repository must not keep the others at the same part.
+    has_given_up = bool(target.check.failures) and not _is_retry(view, target)
+    damaged = (item.name for item in failures if item.is_damage or item.name in target.damaged_repositories)
+    return replace(
+        target,
+        check=finished(target.check, status, now),
+        passed_checks=target.passed_checks + (not failures or has_given_up),
+        failed_repositories=tuple(item.name for item in failures),
+        damaged_repositories=tuple(damaged),
+    )
 
 
 def repositories_on(view: View, target: BackupTarget) -> list[str]:

@@ -2,12 +2,16 @@
 
 import asyncio
 import time
+from collections import defaultdict
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
-from core.model.volumes import INCOMING, LATEST, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.model.volumes import INCOMING, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
 from core.settings import volumes
+from core.settings.retention import Retention, listed
 from core.settings.volumes import BackupMode, Settings
 from core.text import printable
 from worker.volumes import local_copy, trees
@@ -15,8 +19,8 @@ from worker.volumes.engine import Pauses, RunningContainer
 from worker.volumes.interfaces import Report, Storage, VolumeError
 from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
 from worker.volumes.restic import Repository
+from worker.volumes.snapshot_choice import choose_snapshot
 
-LISTED_SNAPSHOTS = 200
 _LONGEST_COMMAND_HOURS = 6
 _PROGRESS_SECONDS = 2.0
 _TOP_FOLDERS = (["data"], ["_data"])
@@ -26,6 +30,21 @@ _RESTORES_AT_ONCE = 3
 """After a recovery, one node may restore all volumes, and each restic needs much memory."""
 _JOB_FILE = "restore-job"
 """The file in the copy INCOMING with the id of the job that has filled it."""
+_SNAPSHOT_FILE = "restore-snapshot"
+"""The file in the copy INCOMING with the id of the restored snapshot."""
+
+
+@dataclass(frozen=True, slots=True)
+class _TargetLimits:
+    """Limits a node's restic processes on one target, whose server may allow only ten connections.
+
+    No job holds a slot while it copies a volume, or waits for a pause.
+    """
+
+    reads: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(2))
+    uploads: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(2))
+    manual_uploads: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(1))
+    """A user or a release waits for these, so they do not queue behind scheduled backups."""
 
 
 class Backups:
@@ -37,48 +56,59 @@ class Backups:
         self._mirrors = mirrors
         self._cache = cache
         self._restores = asyncio.Semaphore(_RESTORES_AT_ONCE)
+        self._limits: defaultdict[str, _TargetLimits] = defaultdict(_TargetLimits)
 
     async def back_up(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Store a snapshot, and delete old ones. If only the deletion fails, the result has `data_at` and `error`."""
         settings = volumes.settings_of(job.labels)
         await self._storage.folder(job)
         repository = Repository(job.repository, job.credentials, self._cache)
-        await repository.open(create=True)  # first, so that no container is paused in vain
-        async with self._source(job, settings, report) as source:
-            size = await local_copy.size_of(source.data)
-            snapshot = await repository.back_up(
-                source.data,
-                job.tag,
-                source.at,
-                size,
-                lambda copied: report(VolumeJobStatus(copied=min(copied, size), total=size)),
-                is_live=settings.backup_mode is BackupMode.LIVE,
-            )
-        keep = settings.backup.keep if settings.backup and not job.keeps_all else {}
-        error = await repository.apply_retention(job.tag, keep)
-        snapshots = await repository.snapshots()
+        retention = _retention_of(job)
+        async with self._limits_of(job).reads:
+            await repository.open(create=True)  # first, so that no container is paused in vain
+        async with AsyncExitStack() as upload_slot:
+            async with self._source(job, settings, report) as source:
+                size = await local_copy.size_of(source.data)
+                upload = partial(
+                    repository.back_up,
+                    source.data,
+                    job.tag,
+                    source.at,
+                    size,
+                    lambda copied: report(VolumeJobStatus(copied=min(copied, size), total=size)),
+                    is_live=settings.backup_mode is BackupMode.LIVE,
+                    is_manual=job.is_manual,
+                )
+                await upload_slot.enter_async_context(self._upload_limit(job))
+                snapshot = await repository.making_room(retention, upload)
+            error = await repository.apply_retention(retention)
+            snapshots = await repository.snapshots()
         if all(found.id != snapshot for found in snapshots):
             raise VolumeError(
                 "the new snapshot was deleted at once, because others have later times: check the nodes' clocks"
             )
-        newest = tuple(snapshots[-LISTED_SNAPSHOTS:])
+        newest = listed(snapshots, job.volume_id)
         return VolumeJobStatus(error=error, copied=size, total=size, data_at=source.at, snapshots=newest)
+
+    def _limits_of(self, job: VolumeJob) -> _TargetLimits:
+        target_url = job.repository.rpartition("/")[0]
+        return self._limits[target_url]
+
+    def _upload_limit(self, job: VolumeJob) -> asyncio.Semaphore:
+        limits = self._limits_of(job)
+        return limits.manual_uploads if job.is_manual else limits.uploads
 
     async def check(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Check that this node can read the newest backup, and find out whether it is on another machine."""
-        repository, _ = await self._find(job, LATEST)
+        repository, _ = await self._find(job)
         return VolumeJobStatus(is_remote=await repository.is_remote())
 
-    async def _find(self, job: VolumeJob, wanted: str) -> tuple[Repository, BackupSnapshot]:
+    async def _find(self, job: VolumeJob) -> tuple[Repository, BackupSnapshot]:
         repository = Repository(job.repository, job.credentials, self._cache)
-        await repository.open()
-        snapshot = await repository.find(wanted)
-        if snapshot.at < job.data_at:  # such as in a local folder of an earlier home
-            raise VolumeError(
-                "the repository that this node sees lacks the newest backup. To restore its older data, add "
-                f"--from {snapshot.id}"
-            )
-        return repository, snapshot
+        async with self._limits_of(job).reads:
+            await repository.open()
+            snapshots = await repository.snapshots()
+        return repository, choose_snapshot(snapshots, job)
 
     async def restore(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Fill the copy INCOMING. After an error, no such copy is left."""
@@ -89,7 +119,10 @@ class Backups:
             async with self._restores:
                 folder = await self._fill(job, report)
         size = await local_copy.size_of(folder / "data")
-        return VolumeJobStatus(copied=size, total=size, data_at=await self._storage.copy_time(job.name, INCOMING))
+        at = await self._storage.copy_time(job.name, INCOMING)
+        id_file = folder / _SNAPSHOT_FILE
+        restored = (BackupSnapshot(id_file.read_text(), at, size),) if id_file.exists() else ()
+        return VolumeJobStatus(copied=size, total=size, data_at=at, snapshots=restored)
 
     async def _fill(self, job: VolumeJob, report: Report) -> Path:
         await self._storage.delete_copy(job.name, INCOMING)
@@ -137,7 +170,7 @@ class Backups:
 
     async def _from_backup(self, job: VolumeJob, folder: Path, report: Report) -> int:
         """Create `folder/data`. Return the data's time."""
-        repository, snapshot = await self._find(job, job.snapshot)
+        repository, snapshot = await self._find(job)
         restored = folder / "restored"
         async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, report):
             await repository.restore(snapshot.id, restored, *["--no-lock"] * job.without_lock)
@@ -146,6 +179,7 @@ class Backups:
             raise VolumeError(f"the snapshot {snapshot.id} is not a backup of a volume: choose another snapshot")
         (restored / top[0]).rename(folder / "data")
         restored.rmdir()
+        (folder / _SNAPSHOT_FILE).write_text(snapshot.id)
         return snapshot.at
 
     async def _from_standby(self, job: VolumeJob, folder: Path, report: Report) -> int:
@@ -175,6 +209,13 @@ class Backups:
                 problem = str(error)
             await trees.delete(links)
         raise VolumeError(f"cannot read the standby copy: {problem}")
+
+
+def _retention_of(job: VolumeJob) -> Retention:
+    plan = volumes.settings_of(job.labels).backup
+    if plan is None or job.keeps_all:
+        return Retention(job.tag)
+    return Retention(job.tag, plan.keep, volumes.parse_min_keep(job.min_keep))
 
 
 def _has_command(container: RunningContainer, name: str) -> bool:

@@ -6,21 +6,25 @@ import os
 import re
 import shutil
 import signal
+import time
 from collections import deque
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
+from typing import TypeVar
 
 from core.errors import InvalidArgument
 from core.linux.filesystems import is_on_network
 from core.logs import logger
-from core.model.volumes import LATEST, BackupSnapshot
+from core.model.volumes import BackupSnapshot
 from core.settings import backup_credentials
+from core.settings.retention import Retention
 from worker.programs import DIES_WITH_DAEMON, Program, started
 from worker.volumes import restic_output as output
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.restic_output import Fault
+from worker.volumes.restic_ssh import ssh_flags
 
 ANSWER_SECONDS = 45.0
 """A repository that does not answer for so long fails the command. restic itself retries for up to 15 minutes, and
@@ -38,6 +42,10 @@ _INHERITED = ("PATH", "HOME", "TMPDIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY",
 _LOCATION = re.compile(r"(local:)?/|(?!local:)[a-z0-9]+:")
 _LOOPBACK = re.compile(r"[:/@](localhost|127(\.[0-9]+){3}|\[::1\])[:/]")
 _KEPT_ERRORS = 10_000
+_MOST_DELETIONS = 10_000
+"""So many ids fit into a command line. The next backup deletes the other snapshots."""
+
+T = TypeVar("T")
 
 log = logger("worker.volumes")
 
@@ -77,6 +85,8 @@ class Repository:
         # Arguments are visible to all users, and the URL may contain a password.
         own = {"RESTIC_REPOSITORY": url, "RESTIC_PROGRESS_FPS": "0.5", "TZ": "UTC"}
         self._environment = inherited | {"RESTIC_CACHE_DIR": str(cache)} | self._credentials | own
+        for name in backup_credentials.SSH_FILES:
+            self._environment.pop(name, None)
 
     async def open(self, *, create: bool = False) -> None:
         """Check that the repository can be read. With `create`, create it if it does not exist."""
@@ -107,6 +117,7 @@ class Repository:
         on_progress: Callable[[int], None] = lambda copied: None,
         *,
         is_live: bool = False,
+        is_manual: bool = False,
         more: Sequence[str] = (),
     ) -> str:
         """Store a snapshot with the time `at` (ns), and return its id. `folder` becomes a top-level entry.
@@ -114,9 +125,11 @@ class Repository:
         `on_progress` gets the number of bytes read. With `is_live`, files may be deleted meanwhile. `more` are further
         flags and absolute paths.
         """
-        time = f"{output.EPOCH + timedelta(microseconds=at // 1000):%Y-%m-%d %H:%M:%S.%f}"
-        tags = (f"--tag={tag}", f"--tag={output.SIZE_TAG}{size}")
-        arguments = ("backup", "--cleanup-cache", f"--time={time}", *tags, *more, "--", folder.name)
+        moment = f"{output.EPOCH + timedelta(microseconds=at // 1000):%Y-%m-%d %H:%M:%S.%f}"
+        tags = [f"--tag={tag}", f"--tag={output.SIZE_TAG}{size}"]
+        if is_manual:
+            tags.append(f"--tag={output.MANUAL_TAG}")  # last, because earlier versions read the first tag
+        arguments = ("backup", "--cleanup-cache", f"--time={moment}", *tags, *more, "--", folder.name)
         run = _Run(arguments, folder.parent, on_progress)
         await self._run("the backup has failed", run, codes=(0, _INCOMPLETE))
         snapshot = output.saved_snapshot(run.last_line)
@@ -128,14 +141,39 @@ class Repository:
             raise self._error("the backup was discarded, because some files could not be read", run)
         return snapshot
 
-    async def apply_retention(self, tag: str, keep: Mapping[str, int]) -> str:
-        """Delete the snapshots with the tag that `keep` does not retain, unless it is empty. Return any error."""
-        policy = [f"--keep-{period}={count}" for period, count in keep.items()]
-        # By default, restic applies the policy separately to each host name and path.
-        arguments = ("forget", "--quiet", "--prune", "--group-by=", f"--tag={tag}", *policy)
+    async def making_room(self, retention: Retention, store: Callable[[], Awaitable[T]]) -> T:
+        """Call `store`. If the target is full, delete the expired snapshots and the partial upload, and try again.
+
+        There is one more attempt, and only if a snapshot has expired.
+        """
+        is_retry = False
+        while True:
+            try:
+                return await store()
+            except ResticError as error:
+                if error.fault is not Fault.FULL:
+                    raise
+                what = "the backup target is full, and old data cannot be deleted"
+                has_deleted = await self._forget(what, retention)
+                await self._run(what, _Run(("prune", "--quiet", "--max-repack-size=0")))  # repacking needs space
+                if not has_deleted or is_retry:
+                    raise
+                is_retry = True
+
+    async def _forget(self, what: str, retention: Retention, *flags: str) -> bool:
+        """Delete the expired snapshots, and return whether there were any."""
+        if not retention.keep:
+            return False
+        expired = retention.expired(await self.snapshots(), time.time_ns())
+        ids = [snapshot.id for snapshot in expired[:_MOST_DELETIONS]]
+        if ids:
+            await self._run(what, _Run(("forget", "--quiet", *flags, *ids)))
+        return bool(ids)
+
+    async def apply_retention(self, retention: Retention) -> str:
+        """Delete the expired snapshots with their data. Return any error."""
         try:
-            if keep:
-                await self._run("old snapshots cannot be deleted", _Run(arguments))
+            await self._forget("old snapshots cannot be deleted", retention, "--prune")
         except ResticError as error:
             if error.fault is not Fault.LOCKED:
                 return f"the backup is stored, but {error}"
@@ -151,19 +189,6 @@ class Repository:
         run = _Run(("snapshots", "--json", "--no-lock"))
         await self._run("cannot list the snapshots", run)
         return output.snapshots_of(json.loads(run.last_line) or ())
-
-    async def find(self, wanted: str) -> BackupSnapshot:
-        """Return the snapshot for LATEST, an id or the beginning of an id."""
-        snapshots = await self.snapshots()
-        if not snapshots:
-            raise VolumeError("the backup repository has no snapshots: check the names of the volume and of the target")
-        if wanted == LATEST:
-            return snapshots[-1]
-        found = [snapshot for snapshot in snapshots if snapshot.id.startswith(wanted.lower()[:8])]
-        if len(found) != 1:
-            problem = "several snapshots that begin with" if found else "no snapshot"
-            raise VolumeError(f"the backup repository has {problem} {wanted}: see `pyswarm volume backups`")
-        return found[0]
 
     async def restore(self, snapshot: str, folder: Path, *flags: str) -> None:
         """Write the snapshot's files into `folder`."""
@@ -216,13 +241,14 @@ class Repository:
 
     async def _execute(self, run: _Run) -> int:
         # restic must end with the daemon: the next daemon changes the files that it reads.
-        command = (*DIES_WITH_DAEMON, "restic", *run.arguments)
         try:
-            async with started(command, _UNLOCK_SECONDS, run.cwd, self._environment) as restic:
-                run.errors.clear()
-                await asyncio.gather(_read_output(restic, run), _read_errors(restic, run))
-                run.code = await restic.wait()
-                return run.code
+            with ssh_flags(self._url, self._credentials) as flags:
+                command = (*DIES_WITH_DAEMON, "restic", *flags, *run.arguments)
+                async with started(command, _UNLOCK_SECONDS, run.cwd, self._environment) as restic:
+                    run.errors.clear()
+                    await asyncio.gather(_read_output(restic, run), _read_errors(restic, run))
+                    run.code = await restic.wait()
+                    return run.code
         except OSError as error:
             raise VolumeError(f"cannot start restic: {error}") from error
 
@@ -234,7 +260,10 @@ class Repository:
 
     def _silent(self, probe: _Run) -> VolumeError:
         what = f"the backup repository has not answered for {ANSWER_SECONDS:g} s"
-        return self._error(what, probe) if probe.errors else VolumeError(f"{what}: check its server and the network")
+        if not probe.errors:
+            return VolumeError(f"{what}: check its server and the network")
+        error = self._error(what, probe)
+        return ResticError(str(error), error.fault or Fault.UNREACHABLE)
 
 
 async def _read_output(restic: Program, run: _Run) -> None:

@@ -4,7 +4,7 @@ Backups are read as text, because with `--json`, restic 0.14 omits the reasons o
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from enum import Enum
 from typing import Any
@@ -16,6 +16,7 @@ from core.words import shortened
 
 SIZE_TAG = "size="
 """Begins the tag with the volume's size, because restic before 0.17 stores no size in a snapshot."""
+MANUAL_TAG = "manual"
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _NOISE = re.compile(
@@ -29,6 +30,8 @@ _RETRY = re.compile(r"^.* returned error, retrying after \S+ ")
 _SECRET_NAME = re.compile(r"PASS|KEY|SECRET|TOKEN|SAS|PROXY", re.IGNORECASE)
 _URL_PASSWORD = re.compile(r"(://[^/:@\s]*):[^\s]*@")
 _LONGEST_DETAILS = 400
+_FROM_SSH = "subprocess ssh:"
+_NO_SESSION = "unable to start the sftp session"
 
 
 class Fault(Enum):
@@ -36,7 +39,7 @@ class Fault(Enum):
 
     PASSWORD = r"wrong password"  # noqa: S105
     LOCKED = r"repository is already locked"
-    FULL = r"no space left|quota exceeded"
+    FULL = r"no space left|quota exceeded|insufficient storage|storage cap exceeded|minimum free (disk|drive)"
     SSH_LOGIN = r"Host key verification failed|Permission denied \("
     DENIED = r"Access Denied|signature we calculated|access key ID|Unauthorized|Forbidden|permission denied"
     UNREACHABLE = r"connection (refused|reset|lost)|no such host|no route to host|unreachable|timeout|timed out|resolve"
@@ -51,17 +54,26 @@ _ADVICE = {
     Fault.PASSWORD: "the password does not fit the repository: put its password into the target's secret",
     Fault.LOCKED: "another restic process has locked the repository: try again. The lock of a node that has crashed "
     "expires after 30 minutes",
-    Fault.FULL: "a disk is full: free space",
-    Fault.SSH_LOGIN: "ssh cannot log in: let root on each node log in to the server with a key and without a question",
+    Fault.FULL: "a disk is full: free space, or lower `keep`",
+    Fault.SSH_LOGIN: "ssh cannot log in: put SSH_KEY and SSH_KNOWN_HOSTS into the target's secret, or let root on "
+    "each node log in to the server with a key and without a question",
     Fault.DENIED: "access is denied: check the keys in the target's secret, and the permissions",
     Fault.UNREACHABLE: "the backup server cannot be reached: start it, or check the target's URL",
     Fault.MISSING: "there is no repository: check the volume's name, and that the target is the same on all nodes",
 }
 
 
-def fault_of(lines: Iterable[str]) -> Fault | None:
+def fault_of(lines: Collection[str]) -> Fault | None:
+    """Return the cause of a failure. ssh's lines include the server's banner, so they count only if ssh has failed."""
+    own = [line for line in lines if not line.startswith(_FROM_SSH)]
+    if any(_NO_SESSION in line for line in own):
+        return _first_match(lines, (Fault.SSH_LOGIN, Fault.UNREACHABLE))
+    return _first_match(own, Fault)
+
+
+def _first_match(lines: Iterable[str], faults: Iterable[Fault]) -> Fault | None:
     text = _PATH.sub("", "\n".join(lines))  # a volume's name can be any word
-    return next((fault for fault in Fault if re.search(fault.value, text, re.IGNORECASE)), None)
+    return next((fault for fault in faults if re.search(fault.value, text, re.IGNORECASE)), None)
 
 
 def progress_of(line: str) -> int | None:
@@ -103,5 +115,5 @@ def _snapshot(entry: Mapping[str, Any]) -> BackupSnapshot:
     tags: list[str] = entry.get("tags") or []
     sizes = [int(tag.removeprefix(SIZE_TAG)) for tag in tags if re.fullmatch(f"{SIZE_TAG}[0-9]{{1,18}}", tag)]
     at = (datetime.fromisoformat(entry["time"]) - EPOCH) // timedelta(microseconds=1) * 1000
-    own_tag = next((tag for tag in tags if not tag.startswith(SIZE_TAG)), "")
-    return BackupSnapshot(entry["id"][:8], at, max(sizes, default=0), own_tag)
+    own_tag = next((tag for tag in tags if not tag.startswith(SIZE_TAG) and tag != MANUAL_TAG), "")
+    return BackupSnapshot(entry["id"][:8], at, max(sizes, default=0), own_tag, is_manual=MANUAL_TAG in tags)

@@ -81,7 +81,7 @@ def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
     ]
     text = ", or ".join(ways)
     if volume.snapshots and backup_state(volume) is BackupState.UNREADABLE:
-        text += f". Its backup of {time_of(volume.snapshots[-1].at)} {where_backup_lies(view, volume)}"
+        text += f". Its backup of {time_of(volume.newest_snapshot.at)} {where_backup_lies(view, volume)}"
     return text
 
 
@@ -118,7 +118,7 @@ def _restore_backup(volume: Volume, flag: str, lost_at: int) -> Iterator[str]:
     state = backup_state(volume)
     if state is BackupState.UNREADABLE:
         return
-    at = volume.snapshots[-1].at
+    at = volume.newest_snapshot.at
     doubt = ", which no other node has read yet," if state is BackupState.UNCHECKED else ""
     command = f"pyswarm volume restore {volume.spec.name}{flag}"
     yield f"restore the backup of {time_of(at)}{_loss(at, lost_at)}{doubt} with `{command}`"

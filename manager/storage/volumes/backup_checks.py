@@ -23,7 +23,7 @@ def with_check(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Vol
     """Return the volume after the next step of the check of its newest backup, and when (ns) the next one is due."""
     if not volume.snapshots or volume.removed or level_of(view) < LEVEL_0_4:
         return replace(volume, backup_check=BackupCheck()), None
-    check, newest = volume.backup_check, volume.snapshots[-1].at
+    check, newest = volume.backup_check, volume.newest_snapshot.at
     if check.run_id:
         check = _continued(view, volume, ids, now)
     due = None if check.run_id else _due_time(volume, check)

@@ -22,7 +22,7 @@ from core.model import (
 )
 from core.model.volumes import LATEST, STANDBY
 from core.settings import backup_credentials
-from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, is_name, settings_of
+from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, is_name, parse_min_keep, settings_of
 from manager.queries.bindings import claimants, policy_of, present, users_of
 from manager.queries.nodes import has_feature, hostname_of, is_usable
 from manager.queries.tasks import is_dead
@@ -265,7 +265,7 @@ def _backup(tx: Transaction, request: _Request) -> None:
         obstacle = advice.obstacle_of(tx, volume) or "has not prepared it yet"
         raise FailedPrecondition(advice.on_obstacle(tx, volume, obstacle))
     # A backup that is running may lack the latest changes, so this one takes its place.
-    tx.update(replace(volume, backup=runs.started(volume.backup, request.new_id, request.now)))
+    tx.update(replace(volume, backup=runs.started(volume.backup, request.new_id, request.now, is_manual=True)))
 
 
 def _restore(tx: Transaction, request: _Request) -> None:
@@ -339,7 +339,7 @@ def _snapshot(view: View, source: Volume | None, command: VolumeCommand) -> tupl
         raise FailedPrecondition(reason)
     if snapshot != LATEST and not _SNAPSHOT_ID.fullmatch(snapshot):
         raise InvalidArgument(f"invalid snapshot {command.snapshot!r}: see `pyswarm volume backups {name}` for the ids")
-    tags = {item.tag for item in source.snapshots} if source is not None else set()
+    tags = {item.tag for item in source.own_snapshots} if source is not None else set()
     if not command.snapshot and source is not None and source.left is not None and len(tags) > 1:
         raise FailedPrecondition(
             f"volume {name} has started without its data, and the newest backups lack that data too. Choose one from "
@@ -365,6 +365,7 @@ def check_target(view: View, spec: BackupTargetSpec) -> None:
     if not is_name(spec.name) or spec.name.lower() in ("off", "false"):
         raise InvalidArgument(f"{spec.name!r} is not a valid name for a backup target: write it like offsite")
     check_url(spec.url)
+    parse_min_keep(spec.min_keep)
     secret = view.secret_by_name(spec.secret)
     if secret is None:
         raise NotFound(f"secret {spec.secret} not found: create it with a line like RESTIC_PASSWORD=...")

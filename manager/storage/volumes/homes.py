@@ -149,7 +149,7 @@ def left_behind(volume: Volume, reason: str, now: int) -> DataLeft:
 
 def is_checked(volume: Volume, check: BackupCheck) -> bool:
     """Return whether a check has ended for the volume's newest backup and its present home."""
-    return bool(check.finished_at) and (check.data_at, check.home_id) == (volume.snapshots[-1].at, volume.node_id)
+    return bool(check.finished_at) and (check.data_at, check.home_id) == (volume.newest_snapshot.at, volume.node_id)
 
 
 def backup_state(volume: Volume) -> BackupState:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from core.levels import LEVEL_0_5
 from core.model import (
     BackupTarget,
     Node,
@@ -16,12 +17,13 @@ from core.model import (
 )
 from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings.labels import TEAM
-from core.settings.volumes import own_labels, settings_of
+from core.settings.volumes import BACKUP, own_labels, parse_min_keep, settings_of
 from manager.queries.bindings import users_of
 from manager.queries.paths import orders_of
 from manager.queries.teams import team_of
 from manager.state.store import View
-from manager.storage.volumes.transfers import backed_up_volume, job_id, sender_kind, status_of
+from manager.storage.volumes.expiry import min_keep_of
+from manager.storage.volumes.transfers import job_id, sender_kind, status_of
 
 _Job = tuple[str, VolumeJob]
 """A node's id, and its job."""
@@ -70,7 +72,8 @@ def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
     for removal in volume.removals:
         yield removal.node_id, replace(_job(view, removal.id, volume, VolumeJobKind.REMOVE), copy_id=removal.copy_id)
     if (check := volume.backup_check).run_id:
-        job = replace(_job(view, check.run_id, volume, VolumeJobKind.CHECK_BACKUP), data_at=check.data_at)
+        job = _job(view, check.run_id, volume, VolumeJobKind.CHECK_BACKUP)
+        job = replace(job, data_at=check.data_at, tag=_own_tag(volume))
         yield check.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
     transfer = volume.transfer
     if transfer is not None and transfer.is_active:
@@ -82,8 +85,25 @@ def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
     if volume.standby.run_id:
         yield from _copy_jobs(view, volume, volume.standby.run_id, volume.standby.place, VolumeJobKind.SEND_STANDBY)
     if volume.backup.run_id:
-        job = replace(_job(view, volume.backup.run_id, volume, VolumeJobKind.BACKUP), tag=volume.data_tag)
-        yield volume.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
+        yield volume.node_id, _backup_job(view, volume)
+
+
+def _backup_job(view: View, volume: Volume) -> VolumeJob:
+    job = replace(
+        _job(view, volume.backup.run_id, volume, VolumeJobKind.BACKUP),
+        tag=volume.data_tag,
+        is_manual=volume.backup.is_manual,
+        min_keep=min_keep_of(view, volume.backup.place, volume.spec.name),
+    )
+    if parse_min_keep(job.min_keep) and _is_before_0_5(view, volume.node_id):
+        # The node would ignore the minimum. Without the plan, it deletes nothing.
+        job = replace(job, labels={key: value for key, value in job.labels.items() if key != BACKUP})
+    return _with_repository(view, job, volume.backup.place, volume.spec.name)
+
+
+def _is_before_0_5(view: View, node_id: str) -> bool:
+    node = view.node(node_id)
+    return node is not None and node.description is not None and node.description.level < LEVEL_0_5
 
 
 def _job(view: View, run_id: str, volume: Volume, kind: VolumeJobKind) -> VolumeJob:
@@ -115,17 +135,37 @@ def _copy_jobs(view: View, volume: Volume, run_id: str, to_node: str, kind: Volu
 
 
 def _restore_job(view: View, volume: Volume, transfer: VolumeTransfer) -> VolumeJob:
-    source = backed_up_volume(view, transfer) if transfer.snapshot == LATEST else None
     job = replace(
         _job(view, transfer.id, volume, VolumeJobKind.RESTORE),
         copy_id=INCOMING,
         images=_images(view, volume),
         snapshot=transfer.snapshot,
         of_volume=transfer.of_volume,
-        data_at=source.snapshots[-1].at if source is not None else 0,
         without_lock=volume.awaits_restore,
     )
+    if transfer.snapshot == LATEST:
+        job = _from_own_backups(view, job, transfer)
     return _with_repository(view, job, transfer.target, transfer.of_volume)
+
+
+def _from_own_backups(view: View, job: VolumeJob, transfer: VolumeTransfer) -> VolumeJob:
+    """Return the job limited to the source volume's own snapshots, if that volume is backed up to the target.
+
+    The node chooses among them, because the repository may have newer ones than the managers know.
+    """
+    source = view.named(Volume, transfer.of_volume)
+    if source is None or source.backup.place.lower() != transfer.target.lower():
+        return job
+    job = replace(job, tag=_own_tag(source))
+    if not source.snapshots:
+        return job
+    if _is_before_0_5(view, transfer.to_node):  # the node would take the newest snapshot of any cluster
+        job = replace(job, snapshot=source.newest_snapshot.id)
+    return replace(job, data_at=source.newest_snapshot.at)
+
+
+def _own_tag(volume: Volume) -> str:
+    return volume.newest_snapshot.tag if volume.snapshots else volume.data_tag
 
 
 def _images(view: View, volume: Volume) -> tuple[VolumeImage, ...]:

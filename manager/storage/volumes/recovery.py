@@ -7,6 +7,7 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import BackupSnapshot, Node, TransferStep, Volume, VolumeTransfer
 from core.model.volumes import LATEST
+from core.settings.retention import listed
 from core.settings.volumes import RESTIC, settings_of
 from manager.queries.bindings import used_together
 from manager.queries.nodes import hostname_of
@@ -23,10 +24,10 @@ def target_of(volume: Volume) -> str:
 def awaiting_restore(volume: Volume, snapshots: Sequence[BackupSnapshot], now: int) -> Volume:
     """Return the volume without a home, so that no task starts with it, whatever its placement is.
 
-    `snapshots` are those in its repository, if that could be read. A node may have any later generation than the
+    `snapshots` are its own in its repository, if that could be read. A node may have any later generation than the
     backup knows, also from an earlier recovery, and would take it for the restored data. So the time gives the next.
     """
-    known = tuple(snapshots[-runs.MAX_SNAPSHOTS :]) or volume.snapshots
+    known = listed(snapshots or volume.own_snapshots, volume.id)
     data_at = max((item.at for item in known if item.tag == volume.data_tag), default=0)
     return replace(
         homes.next_generation(volume, None, has_data=True),

@@ -17,6 +17,7 @@ from core.model import (
 )
 from core.settings.cron import DEFAULT_DEADLINE
 from core.settings.cron_times import Schedule
+from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from core.units import parse_duration
 from manager.queries.bindings import claimants
@@ -30,7 +31,6 @@ from manager.storage.volumes.transfers import choose_node, is_busy, missing_feat
 
 FIRST_RETRY = 30 * SECOND
 """The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
-MAX_SNAPSHOTS = 200
 _DEADLINE = parse_duration(DEFAULT_DEADLINE)
 _SHORTEST_GRACE = 60 * SECOND
 _CLOCK_TOLERANCE = 60 * SECOND
@@ -186,8 +186,8 @@ def _last_standby_node(view: View, volume: Volume) -> Node | None:
     return None
 
 
-def started(runs: VolumeRuns, run_id: str, now: int) -> VolumeRuns:
-    return replace(runs, run_id=run_id, started_at=now, has_stopped=False)
+def started(runs: VolumeRuns, run_id: str, now: int, *, is_manual: bool = False) -> VolumeRuns:
+    return replace(runs, run_id=run_id, started_at=now, has_stopped=False, is_manual=is_manual)
 
 
 def _enabled(runs: VolumeRuns, now: int) -> VolumeRuns:

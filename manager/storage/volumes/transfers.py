@@ -247,7 +247,9 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
     elif not all(progress_of(tx, volume).is_done for volume in volumes):
         return
     elif not transfer.is_move:
-        transfer = replace(transfer, data_at=progress_of(tx, volumes[0]).data_at)
+        result = progress_of(tx, volumes[0])
+        restored_id = result.snapshots[0].id if result.snapshots else ""
+        transfer = replace(transfer, data_at=result.data_at, restored_id=restored_id)
     step = TransferStep(transfer.step + 1)
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE

@@ -6,6 +6,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,7 +16,8 @@ from core.errors import PyswarmError
 from core.faults import describe
 from core.ids import new_id
 from core.model import BackupTarget, Image, VolumeJobStatus
-from core.settings.volumes import BackupPlan
+from core.settings.retention import Retention
+from core.settings.volumes import BackupPlan, parse_min_keep
 from manager.images.orders import order_for
 from manager.images.usage import users_by_image
 from manager.server.manager import Manager
@@ -26,7 +28,7 @@ from pyswarm.daemon.leader import WITHOUT_QUORUM, snapshots
 from pyswarm.daemon.node_api import LocalImages
 from worker.volumes import trees
 from worker.volumes.interfaces import VolumeError
-from worker.volumes.restic import Repository
+from worker.volumes.restic import Repository, ResticError
 
 _POLL_SECONDS = 2.0
 _FAILURES = (VolumeError, OSError, PyswarmError)
@@ -66,10 +68,12 @@ class TargetRuns:
                     target, lambda item: replace(item, cluster_backup=with_schedule(item.cluster_backup, plan, now))
                 )
             return
-        runs = started(runs, new_id(), now)
+        was_interrupted = bool(runs.run_id)
+        is_manual = runs.run_id == targets.REQUESTED or (was_interrupted and runs.is_manual)
+        runs = started(runs, new_id(), now, is_manual=is_manual)
         await self._change(target, lambda item: replace(item, cluster_backup=runs))
         try:
-            status = await self._store_snapshot(target, plan, now)
+            status = await self._store_snapshot(target, plan, now, is_manual)
         except _FAILURES as error:
             status = VolumeJobStatus(error=self._explained(error))
         finally:
@@ -83,17 +87,25 @@ class TargetRuns:
 
         await self._change(target, record)
 
-    async def _store_snapshot(self, target: BackupTarget, plan: BackupPlan, now: int) -> VolumeJobStatus:
+    async def _store_snapshot(
+        self, target: BackupTarget, plan: BackupPlan, now: int, is_manual: bool
+    ) -> VolumeJobStatus:
         repository = self._repository(target, targets.CLUSTER_REPOSITORY)
         await repository.open(create=True)
         await trees.delete(self._folders.work)
         lacks = await self._link_blobs(snapshots.new_blob_folder(self._folders.work))
         managers = [member.addr for member in self._manager.members]
-        await snapshots.write(repository, self._store, managers, self._folders.work, self._folders.run, now)
-        assert self._store.cluster is not None
-        keep = {} if (self._store.get(BackupTarget, target.id) or target).check.run_id else plan.keep
-        error = await repository.apply_retention(self._store.cluster.id, keep) or lacks
+        folders = self._folders
+        write = partial(snapshots.write, repository, self._store, managers, folders.work, folders.run, now, is_manual)
+        await repository.making_room(self._retention(target, plan), write)
+        error = await repository.apply_retention(self._retention(target, plan)) or lacks
         return VolumeJobStatus(error=error, data_at=now, is_remote=await repository.is_remote())
+
+    def _retention(self, target: BackupTarget, plan: BackupPlan) -> Retention:
+        assert self._store.cluster is not None
+        present = self._store.get(BackupTarget, target.id) or target
+        keep = {} if present.check.run_id else plan.keep
+        return Retention(self._store.cluster.id, keep, parse_min_keep(present.spec.min_keep))
 
     async def _link_blobs(self, folder: Path) -> str:
         """Put the blobs of all images into `folder`. Return an error if one is missing that only users can replace."""
@@ -121,33 +133,36 @@ class TargetRuns:
                 await self._check(self._store.get(BackupTarget, target.id) or target)
 
     async def _check(self, target: BackupTarget) -> None:
-        part, runs = targets.part_to_check(target), started(target.check, new_id(), time.time_ns())
+        parts = targets.parts_to_check(self._store, target)
+        runs = started(target.check, new_id(), time.time_ns())
         await self._change(target, lambda item: replace(item, check=runs))
-        errors = []
-        for name in targets.repositories_on(self._store, target):
-            # A backup that has begun before the check may delete old data, and so make the first attempt fail.
-            if await self._error_in(target, name, part) and (error := await self._error_in(target, name, part)):
-                errors.append(error)
-        more = f" ({len(errors) - 1} more repositories have failed)" if len(errors) > 1 else ""
-        status = VolumeJobStatus(error=errors[0] + more) if errors else VolumeJobStatus(data_at=runs.started_at)
+        failures = []
+        for name, part in parts.items():
+            failure = await self._failure_in(target, name, part)
+            if failure is not None and failure.is_damage:
+                # A backup that has begun before the check may have deleted old data meanwhile.
+                failure = await self._failure_in(target, name, part)
+            if failure is not None:
+                failures.append(failure)
 
         def record(item: BackupTarget) -> BackupTarget:
             if item.check.run_id == targets.REQUESTED:
                 return item
-            return replace(
-                item, check=finished(runs, status, time.time_ns()), passed_checks=item.passed_checks + (not errors)
-            )
+            return targets.checked(self._store, item, failures, time.time_ns())
 
         await self._change(target, record)
 
-    async def _error_in(self, target: BackupTarget, name: str, part: str) -> str:
+    async def _failure_in(self, target: BackupTarget, name: str, part: str) -> targets.CheckFailure | None:
+        is_open = False
         try:
             repository = self._repository(target, name)
             await repository.open()
+            is_open = True
             await repository.check(part)
         except _FAILURES as error:
-            return f"repository {name}: {self._explained(error)}"
-        return ""
+            is_damage = is_open and isinstance(error, ResticError) and error.fault is None
+            return targets.CheckFailure(name, self._explained(error), is_damage)
+        return None
 
     def _repository(self, target: BackupTarget, name: str) -> Repository:
         if (secret := self._store.secret_by_name(target.spec.secret)) is None:

@@ -35,7 +35,7 @@ def new_blob_folder(folder: Path) -> Path:
 
 
 async def write(
-    repository: Repository, store: Store, managers: Sequence[str], folder: Path, run: Path, at: int
+    repository: Repository, store: Store, managers: Sequence[str], folder: Path, run: Path, at: int, is_manual: bool
 ) -> None:
     """Store a snapshot with the cluster's id as its tag. `run` is in memory. Raises VolumeError and OSError."""
     assert store.cluster is not None
@@ -44,7 +44,9 @@ async def write(
     try:
         replace_private_file(key, passphrase.encode())
         # The blobs are new hard links each time, and restic would read them again for that.
-        await repository.back_up(top, store.cluster.id, at, size, more=("--ignore-inode", str(key)))
+        await repository.back_up(
+            top, store.cluster.id, at, size, is_manual=is_manual, more=("--ignore-inode", str(key))
+        )
     finally:
         key.unlink(missing_ok=True)
 

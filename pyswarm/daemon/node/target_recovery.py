@@ -86,6 +86,11 @@ async def _open(state: StateDir, request: RecoveryRequest) -> Repository:
     except ResticError as error:
         if error.fault is Fault.PASSWORD:
             raise VolumeError("the password is wrong: correct RESTIC_PASSWORD in the file of --credentials") from None
+        if error.fault is Fault.SSH_LOGIN:
+            raise VolumeError(
+                f"{error}. Here, the target's secret is the file of --credentials. If the SSH key was lost with the "
+                "servers, create a new one with ssh-keygen, and authorize it on the backup server"
+            ) from None
         if error.fault is Fault.MISSING:
             raise VolumeError(
                 f"{url} does not exist: give the URL of the target of `pyswarm update --backup`"
@@ -140,7 +145,11 @@ async def _backups_of(state: StateDir, request: RecoveryRequest, view: View, vol
     try:
         repository = Repository(url, credentials, state.restic_cache)
         await repository.open()
-        return VolumeBackup(volume, await repository.snapshots())
+        found = await repository.snapshots()
+        own_snapshots = [item for item in found if item.volume_id == volume.id]
+        if found and not own_snapshots:
+            return VolumeBackup(volume, error="its repository only has backups of other volumes with this name")
+        return VolumeBackup(volume, own_snapshots)
     except VolumeError as error:
         is_new = isinstance(error, ResticError) and error.fault is Fault.MISSING and not volume.snapshots
         return VolumeBackup(volume, error="" if is_new else str(error))

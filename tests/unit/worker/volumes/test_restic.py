@@ -12,7 +12,8 @@ import pytest
 
 from core.clock import SECOND
 from core.event_loop import EventLoop
-from core.model.volumes import LATEST, BackupSnapshot
+from core.model.volumes import BackupSnapshot
+from core.settings.retention import Retention
 from tests.support.servers.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
 from tests.support.waiting import eventually
 from worker.volumes import restic, restic_output
@@ -51,15 +52,11 @@ async def test_repository_is_created_only_for_a_backup(tmp_path):
 
 @pytest.mark.programs("restic")
 async def test_snapshots_are_listed_and_restored(repository, tmp_path):
-    with pytest.raises(VolumeError, match="has no snapshots"):
-        await repository.find(LATEST)
+    assert await repository.snapshots() == []
     new = await back_up(repository, tmp_path / "w2", "new", "b", AT + SECOND)
     old = await back_up(repository, tmp_path / "w1", "old")
     snapshots = [BackupSnapshot(old, AT, 4096, "a"), BackupSnapshot(new, AT + SECOND, 4096, "b")]
     assert await repository.snapshots() == snapshots
-    assert [await repository.find(wanted) for wanted in (old[:6].upper(), LATEST)] == snapshots
-    with pytest.raises(VolumeError, match="has no snapshot --help: see"):
-        await repository.find("--help")
     await repository.restore(old, tmp_path / "restored")
     assert (tmp_path / "restored/data/file").read_text() == "old"
 
@@ -69,9 +66,9 @@ async def test_retention_covers_all_paths_but_only_one_tag(repository, tmp_path)
     other = await back_up(repository, tmp_path / "w1", tag="earlier")
     await back_up(repository, tmp_path / "w1", at=AT + SECOND)
     newest = await back_up(repository, tmp_path / "w2", at=AT + 2 * SECOND)
-    assert await repository.apply_retention("a", {}) == ""
+    assert await repository.apply_retention(Retention("a", {})) == ""
     assert len(await repository.snapshots()) == 3
-    assert await repository.apply_retention("a", {"last": 1}) == ""
+    assert await repository.apply_retention(Retention("a", {"last": 1})) == ""
     assert [snapshot.id for snapshot in await repository.snapshots()] == [other, newest]
 
 
@@ -81,10 +78,10 @@ async def test_lock_of_a_killed_process_is_removed_but_not_that_of_a_running_one
         await back_up(repository, tmp_path / str(number), at=AT + number * SECOND)
     with start_restic(tmp_path / "repository", "backup", "--stdin", stdin=PIPE) as other:
         await eventually("a lock", lambda: list((tmp_path / "repository/locks").glob("?" * 64)))
-        assert await repository.apply_retention("a", {"last": 1}) == ""
+        assert await repository.apply_retention(Retention("a", {"last": 1})) == ""
         assert len(await repository.snapshots()) == 2
         other.kill()
-    await repository.apply_retention("a", {"last": 1})
+    await repository.apply_retention(Retention("a", {"last": 1}))
     assert len(await repository.snapshots()) == 1
 
 
@@ -110,7 +107,7 @@ async def test_snapshot_that_lacks_a_file_is_discarded(repository, tmp_path, mon
         monkeypatch.setattr(restic, "DIES_WITH_DAEMON", (*restic.DIES_WITH_DAEMON, *without_privilege))
     with pytest.raises(VolumeError, match=r"the backup was discarded.*data/unreadable"):
         await repository.back_up(tmp_path / "data", "a", AT + SECOND, 0, lambda *_: None, is_live=True)
-    assert (await repository.find(LATEST)).id == good
+    assert [snapshot.id for snapshot in await repository.snapshots()] == [good]
 
 
 @pytest.mark.programs("restic")

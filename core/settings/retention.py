@@ -1,0 +1,75 @@
+"""Decides which snapshots of a backup repository stay. Nodes delete by these rules, and managers predict by them."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from core.clock import SECOND
+from core.model import BackupSnapshot
+
+MANUAL_LIFETIME = 7 * 24 * 3600 * SECOND
+"""A manual backup stays at least so long (ns)."""
+MAX_SNAPSHOTS = 200
+"""The managers store at most so many snapshots of a volume."""
+_PERIOD_FORMATS = {"hourly": "%Y-%j %H", "daily": "%Y-%j", "weekly": "%G-%V", "monthly": "%Y-%m", "yearly": "%Y"}
+
+Snapshots = Sequence[BackupSnapshot]
+"""Always sorted, with the oldest first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """The rules for the snapshots with one tag. The counts are by period, as in `BackupPlan.keep`."""
+
+    tag: str
+    keep: Mapping[str, int] = field(default_factory=dict)
+    """Keeps the last snapshot of each period, as restic does. If empty, all snapshots stay."""
+    min_keep: Mapping[str, int] = field(default_factory=dict)
+    """Keeps the first snapshot of each period, which no later backup can displace."""
+
+    def expired(self, snapshots: Snapshots, now: int) -> list[BackupSnapshot]:
+        """Return the snapshots to delete. The newest one with the tag always stays."""
+        if not self.keep:
+            return []
+        tagged = [item for item in snapshots if item.tag == self.tag]
+        scheduled = [item for item in tagged if not item.is_manual]
+        kept = {item for item in tagged if item.is_manual and now < item.at + MANUAL_LIFETIME}
+        for period, count in self.keep.items():
+            kept.update(_last_of_periods(tagged, period, count))
+            kept.update(_last_of_periods(scheduled, period, count))  # manual backups must not displace these
+        for period, count in self.min_keep.items():
+            kept.update(_first_of_periods(tagged, period, count))
+        return [item for item in tagged if item not in kept]
+
+
+def listed(snapshots: Snapshots, volume_id: str) -> tuple[BackupSnapshot, ...]:
+    """Return at most MAX_SNAPSHOTS, chosen so that frequent backups hide neither earlier days nor manual backups."""
+    own = [item for item in snapshots if item.volume_id == volume_id]
+    share = MAX_SNAPSHOTS // 4
+    manual = [item for item in own if item.is_manual]
+    chosen = {*own[-share:], *manual[-share:], *_first_of_periods(own, "daily", share)}
+    others = [item for item in reversed(snapshots) if item not in chosen]
+    chosen.update(others[: MAX_SNAPSHOTS - len(chosen)])
+    return tuple(item for item in snapshots if item in chosen)
+
+
+def _last_of_periods(snapshots: Snapshots, period: str, count: int) -> list[BackupSnapshot]:
+    """Return the last snapshots of the newest periods. Like restic 0.17, add the oldest one if periods are missing."""
+    kept = [group[-1] for group in _by_period(snapshots, period)[-count:]]
+    if len(kept) < count:
+        kept.extend(snapshots[:1])
+    return kept
+
+
+def _first_of_periods(snapshots: Snapshots, period: str, count: int) -> list[BackupSnapshot]:
+    return [group[0] for group in _by_period(snapshots, period)[-count:]]
+
+
+def _by_period(snapshots: Snapshots, period: str) -> list[list[BackupSnapshot]]:
+    if period == "last":
+        return [[item] for item in snapshots]
+    groups: dict[str, list[BackupSnapshot]] = {}
+    for item in snapshots:
+        moment = datetime.fromtimestamp(item.at // SECOND, UTC)
+        groups.setdefault(moment.strftime(_PERIOD_FORMATS[period]), []).append(item)
+    return list(groups.values())

@@ -5841,6 +5841,7 @@ class Release(_message.Message):
     EARLIER_PINS_FIELD_NUMBER: _builtins.int
     UNDOES_FIELD_NUMBER: _builtins.int
     EXPIRY_FIELD_NUMBER: _builtins.int
+    BACKUPS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     stack: _builtins.str
     number: _builtins.int
@@ -5871,6 +5872,8 @@ class Release(_message.Message):
     def earlier_pins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def expiry(self) -> Global___Expiry: ...
+    @_builtins.property
+    def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseBackup]: ...
     def __init__(
         self,
         *,
@@ -5894,14 +5897,50 @@ class Release(_message.Message):
         earlier_pins: _abc.Iterable[_builtins.str] | None = ...,
         undoes: _builtins.int = ...,
         expiry: Global___Expiry | None = ...,
+        backups: _abc.Iterable[Global___ReleaseBackup] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "expiry", b"expiry", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "expiry", b"expiry", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "expiry", b"expiry", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Release: _TypeAlias = Release  # noqa: Y015
+
+@_typing.final
+class ReleaseBackup(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    IS_REQUESTED_FIELD_NUMBER: _builtins.int
+    EARLIER_DATA_AT_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    PARTNERS_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    is_requested: _builtins.bool
+    earlier_data_at: _builtins.int
+    target: _builtins.str
+    snapshot: _builtins.str
+    @_builtins.property
+    def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        is_requested: _builtins.bool = ...,
+        earlier_data_at: _builtins.int = ...,
+        target: _builtins.str = ...,
+        snapshot: _builtins.str = ...,
+        partners: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["earlier_data_at", b"earlier_data_at", "is_requested", b"is_requested", "partners", b"partners", "snapshot", b"snapshot", "target", b"target", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseBackup: _TypeAlias = ReleaseBackup  # noqa: Y015
 
 @_typing.final
 class Expiry(_message.Message):

@@ -71,6 +71,7 @@ from core.model.paths import HostPath, HostPathSpec, PathKind, PathOrder, PathSt
 from core.model.releases import (
     Expiry,
     Release,
+    ReleaseBackup,
     ReleaseCause,
     ReleasedObject,
     ReleasedService,
@@ -296,6 +297,7 @@ __all__ = [
     "Rebalance",
     "Reference",
     "Release",
+    "ReleaseBackup",
     "ReleaseCause",
     "ReleaseMark",
     "ReleaseOptions",

@@ -73,6 +73,22 @@ class ReleasedObject:
 
 
 @dataclass(frozen=True, slots=True)
+class ReleaseBackup:
+    """The backup of a volume that a release with a migration makes before it changes a service."""
+
+    volume: str = ""
+    """The volume's name."""
+    is_requested: bool = False
+    earlier_data_at: int = 0
+    """The time of the volume's newest backup at the request."""
+    target: str = ""
+    snapshot: str = ""
+    """Set when all backups of the release are complete."""
+    partners: tuple[str, ...] = ()
+    """The volumes that a restore of the snapshot also restores."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReleaseMark:
     """Says which release has set a service's spec."""
 
@@ -156,6 +172,7 @@ class Release:
     """Set when an ended release is changed. Until then, its last change is its end."""
     expiry: Expiry | None = None
     """Counts only in the stack's newest release."""
+    backups: tuple[ReleaseBackup, ...] = ()
 
     @property
     def name(self) -> str:

@@ -5626,6 +5626,7 @@ class ReleaseOptions(_message.Message):
     CLIENT_USER_FIELD_NUMBER: _builtins.int
     CLIENT_HOST_FIELD_NUMBER: _builtins.int
     BY_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
     is_ordered: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -5637,6 +5638,8 @@ class ReleaseOptions(_message.Message):
     by: _builtins.str
     @_builtins.property
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def origin(self) -> Global___Origin: ...
     def __init__(
         self,
         *,
@@ -5650,14 +5653,41 @@ class ReleaseOptions(_message.Message):
         client_user: _builtins.str = ...,
         client_host: _builtins.str = ...,
         by: _builtins.str = ...,
+        origin: Global___Origin | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "keep_paused", b"keep_paused", "message", b"message", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "keep_paused", b"keep_paused", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReleaseOptions: _TypeAlias = ReleaseOptions  # noqa: Y015
+
+@_typing.final
+class Origin(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIRST_COMMIT_FIELD_NUMBER: _builtins.int
+    REMOTES_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
+    first_commit: _builtins.str
+    folder: _builtins.str
+    @_builtins.property
+    def remotes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        first_commit: _builtins.str = ...,
+        remotes: _abc.Iterable[_builtins.str] | None = ...,
+        folder: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_commit", b"first_commit", "folder", b"folder", "remotes", b"remotes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Origin: _TypeAlias = Origin  # noqa: Y015
 
 @_typing.final
 class ReleasedService(_message.Message):

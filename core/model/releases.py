@@ -9,6 +9,18 @@ from core.model.spec import ConfigSpec, SecretSpec, ServiceSpec
 
 
 @dataclass(frozen=True, slots=True)
+class Origin:
+    """Identifies the project from which a stack was deployed, in any of its clones."""
+
+    first_commit: str = ""
+    """Empty for a shallow clone, and without Git."""
+    remotes: tuple[str, ...] = ()
+    """Checksums of the names of the repository's remotes."""
+    folder: str = ""
+    """The project's folder in the repository; without Git, the last two parts of its path."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReleaseOptions:
     is_ordered: bool = False
     """Whether an update waits for all its changed dependencies. It always waits for one-shot services."""
@@ -25,6 +37,7 @@ class ReleaseOptions:
     client_host: str = ""
     by: str = ""
     """Like `Service.changed_by`."""
+    origin: Origin | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,8 @@
 
 STACK = "com.docker.stack.namespace"
 """All objects of a stack, and its containers, have this label. The label's value is the stack's name."""
+IMAGE = "com.docker.stack.image"
+"""The label with the image as written in the file, without the digest that is added later."""
 STACK_RECORD = ".before-last-change"
 """The end of the name of the config in which commands store a stack's earlier specs, for `stack rollback`."""
 STOPPED = "pyswarm.stopped"

@@ -3,20 +3,13 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from core.docker.images import engine_name, reference_of
 from core.errors import FailedPrecondition, NotFound, OutOfSequence
 from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, Role, TaskState, TaskStatus
-from core.words import shortened
 from manager.ca.cluster import with_removed_node
-from manager.images.usage import last_copies_on
+from manager.hazards.nodes import refusals_of_removal
 from manager.queries.lookup import find_node
 from manager.state.store import Transaction, View
-from manager.storage.paths.advice import folders_on
-from manager.storage.volumes.problems import homed_on
 from raft import Member
-
-_LONGEST_LIST = 300
-"""In bytes."""
 
 
 def with_manager_status(node: Node, member: Member | None) -> Node:
@@ -81,23 +74,8 @@ def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member
         )
     if node.status.state is NodeState.READY and not force:
         raise FailedPrecondition(f"node {node.id} is not down and can't be removed")
-    if (volumes := homed_on(tx, node.id)) and not force:
-        names = shortened(", ".join(sorted(volume.spec.name for volume in volumes)), _LONGEST_LIST)
-        raise FailedPrecondition(
-            f"node {ref} has the data of these volumes: {names}. Move, restore or forget them first, or add --force. "
-            "If the node joins again, or has done so, the volumes then continue with their data"
-        )
-    if (folders := folders_on(tx, node.id)) and not force:
-        raise FailedPrecondition(
-            f"node {ref} has the data of these folders: {shortened(', '.join(folders), _LONGEST_LIST)}. Run "
-            "`pyswarm path adopt` or `pyswarm path forget` first, or add --force"
-        )
-    if not force and (images := last_copies_on(tx, node.id)):
-        names = shortened(", ".join(sorted(engine_name(reference_of(image.spec)) for image in images)), _LONGEST_LIST)
-        raise FailedPrecondition(
-            f"node {ref} has the last copy of these images: {names}. Start it until `pyswarm image ls --all` shows "
-            "another copy, push or deploy them again, or add --force"
-        )
+    if not force and (hazard := next(refusals_of_removal(tx, node, ref), None)):
+        raise FailedPrecondition(f"{hazard.message}. {hazard.refusal}")
     forget_node(tx, node, now)
 
 

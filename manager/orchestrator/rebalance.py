@@ -16,8 +16,9 @@ from core.units import format_duration
 from manager.orchestrator.layout import Layout, Loads
 from manager.orchestrator.update_status import is_unfinished
 from manager.queries.bindings import group_bindings
+from manager.queries.data import unbound_data
 from manager.queries.nodes import node_changed
-from manager.queries.sidecars import main_task_of, sidecars_run, tasks_beside
+from manager.queries.sidecars import main_task_of, members_of, sidecars_run, tasks_beside
 from manager.queries.tasks import ended_by_itself, in_order, is_live, new_task, want
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.state.worklist import Timers, Worklist
@@ -30,6 +31,8 @@ class _Run:
     def __init__(self, tx: Transaction, service: Service, loads: Loads) -> None:
         self._loads = loads
         self.layout = Layout(tx, service, loads)
+        self._has_unbound_data = any(unbound_data(tx, member) for member in members_of(tx, service))
+        """Whether a moved task would leave its data behind."""
         self.moves: dict[Slot, tuple[Task, Task]] = {}
         """The old and the new task of each slot that is being moved."""
         self.unsettled: set[Slot] = set()
@@ -50,7 +53,7 @@ class _Run:
         else:
             runs = _has_reached(tx, live[0], TaskState.RUNNING)
             # A task without claims may have bound volumes too. The scheduler would send its new task to their home.
-            is_bound = bool(live[0].volumes or group_bindings(tx, service, slot))
+            is_bound = self._has_unbound_data or bool(live[0].volumes or group_bindings(tx, service, slot))
             self.layout.put(slot, live[0].node_id, movable=runs and not is_bound)
             if not runs and not is_bound:
                 self.unsettled.add(slot)

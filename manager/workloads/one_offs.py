@@ -24,11 +24,10 @@ from core.settings import paths
 from core.settings.labels import STACK
 from core.settings.one_offs import LEASE_SECONDS, OF_STACK, ONE_OFF, TERMINAL
 from core.settings.teams import stack_of
-from core.settings.volumes import Sharing, settings_of
-from manager.queries.bindings import present, tasks_using
+from manager.queries.bindings import present
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_live, is_running, satisfies
+from manager.queries.tasks import is_running, satisfies
 from manager.queries.teams import team_of
 from manager.state.store import Event, Transaction, View
 from manager.state.store.level import level_of
@@ -75,20 +74,6 @@ def one_off_spec(view: View, spec: ServiceSpec, suffix: str, size: Sequence[int]
     )
     _check_versions(view, job)
     return job
-
-
-def check_no_second_writer(view: View, spec: ServiceSpec) -> None:
-    """Raise FailedPrecondition if the service's own command would run on a volume that allows only one writer."""
-    for mounted in mounted_by(Service(spec=spec), 1):
-        volume = view.named(Volume, mounted.name)
-        if mounted.is_read_only or settings_of(volume.labels if volume else mounted.labels).sharing is Sharing.ALL:
-            continue
-        for task, use in tasks_using(view, mounted.name):
-            if is_live(task) and not use.is_read_only:
-                raise FailedPrecondition(
-                    f"{task.service_name} is writing to volume {mounted.name}, which allows one writer: name the "
-                    f"command to run, such as `pyswarm stack run {spec.name} sh`"
-                )
 
 
 def _node_with_data(view: View, spec: ServiceSpec) -> str:

@@ -5,15 +5,15 @@ import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.settings.autoscale import LABEL as AUTOSCALE
 from core.settings.autoscale import parse_range
 from core.settings.cron import PAUSED
-from core.settings.volumes import Policy, Sharing, settings_of
-from core.words import pluralize, shortened
-from pyswarm.client.connection import ApiPath
+from core.settings.hazards import HazardCode
+from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
+from core.words import pluralize
 from pyswarm.client.workloads import main_of, with_kept_count
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -27,17 +27,22 @@ from pyswarm.dashboard.views.releases import releases_of, releases_path
 from pyswarm.dashboard.views.settings import difference
 from pyswarm.dashboard.views.sidecars import sidecar_names
 from pyswarm.dashboard.views.tasks import is_between_runs, is_wanted, node_name
-from pyswarm.dashboard.views.volume_table import volumes_of, volumes_on
+from pyswarm.dashboard.views.volume_table import volumes_of
 
 _IMAGE = re.compile(r"[a-zA-Z0-9][\w.:/@-]{0,999}", re.ASCII)
 _MAX_DIGITS = 7
 _MAX_EXPLAINED = 20
 _MAX_NAMED = 5
 """The plan for draining a node names at most this many of the services that no other node can run."""
-_MAX_NAMES = 200
-"""The maximum length of a list of volumes, in bytes."""
+_HARMLESS = (HazardCode.MOVED, HazardCode.LEFT_OVER)
 _DETACH = ("--detach",)
 T = TypeVar("T", api.Service, api.Node)
+
+
+class Rollback(NamedTuple):
+    stack: str
+    number: int
+    """0 for the state before the last deployment."""
 
 
 @dataclass(frozen=True)
@@ -51,7 +56,15 @@ class Plan:
     flags: Sequence[str] = ()
     """Further arguments, which the page does not show, such as `--detach`."""
     notes: Sequence[str] = ()
-    """What happens to volumes."""
+    """What happens to data."""
+    proposal: api.Proposal | None = None
+    """The change, for the managers to judge."""
+    rollback: Rollback | None = None
+    """Set in place of `proposal`, which follows from a dry run."""
+
+    def with_hazards(self, hazards: Sequence[api.Hazard]) -> "Plan":
+        is_harmful = any(hazard["Code"] not in _HARMLESS for hazard in hazards)
+        return replace(self, notes=[hazard["Message"] for hazard in hazards], is_risky=self.is_risky or is_harmful)
 
     def show(self) -> View:
         shown: View = {"command": shlex.join(["pyswarm", *self.command]), "effect": self.effect, "risky": self.is_risky}
@@ -65,8 +78,7 @@ def reads_for_plan(cluster: Cluster, request: Mapping[str, object]) -> list[str]
     if request.get("action") != "drain":
         return []
     node_id = str(request.get("id"))
-    explanations = [explanation_of(service_id) for service_id in list(_tasks_on(cluster, node_id))[:_MAX_EXPLAINED]]
-    return [*explanations, *([_drain_of(node_id)] if volumes_on(cluster, node_id) else [])]
+    return [explanation_of(service_id) for service_id in list(_tasks_on(cluster, node_id))[:_MAX_EXPLAINED]]
 
 
 def plan(cluster: Cluster, request: Mapping[str, object]) -> Plan:
@@ -105,7 +117,8 @@ def _plan_for_stack(stack: str, releases: Sequence[api.Release], action: str, va
         raise InvalidArgument(f"give one of the releases whose settings are kept: {', '.join(numbers) or 'none'}")
     target = f"release {value}" if value else "their state before the last deployment"
     effect = f"Returns the services to {target}. Runs no migration or job, and undoes none."
-    return Plan(("stack", "rollback", stack, *filter(None, [value])), effect, flags=_DETACH)
+    command = ("stack", "rollback", stack, *filter(None, [value]))
+    return Plan(command, effect, flags=_DETACH, rollback=Rollback(stack, int(value or 0)))
 
 
 def _unchanged(cluster: Cluster, item: T | None, shown: object) -> T:
@@ -136,7 +149,9 @@ def _scale(cluster: Cluster, service: api.Service, value: str) -> Plan:
         effect = f"Stops {now - wanted} of {now} tasks."
     else:
         effect = f"Starts {wanted - now} more {pluralize(wanted - now, 'task')}."
-    return Plan(("service", "scale", f"{name}={wanted}"), effect, is_risky=wanted == 0, flags=_DETACH)
+    spec: api.ServiceSpec = {**service["Spec"], "Mode": {"Replicated": {"Replicas": wanted}}}
+    command = ("service", "scale", f"{name}={wanted}")
+    return Plan(command, effect, is_risky=wanted == 0, flags=_DETACH, proposal={"Services": [spec]})
 
 
 def _change_range(cluster: Cluster, service: api.Service, value: str) -> Plan:
@@ -170,12 +185,12 @@ def _change_image(cluster: Cluster, service: api.Service, value: str) -> Plan:
     if not _IMAGE.fullmatch(value):
         raise InvalidArgument("give the name of an image, such as nginx:1.29")
     command = ("service", "update", "--image", value, service["Spec"]["Name"])
-    return Plan(command, _replacement(cluster, service), flags=_DETACH)
+    return Plan(command, _replacement(cluster, service), flags=_DETACH, proposal={"Restarted": [service["ID"]]})
 
 
 def _restart(cluster: Cluster, service: api.Service, value: str) -> Plan:
     command = ("service", "update", "--force", service["Spec"]["Name"])
-    return Plan(command, _replacement(cluster, service), flags=_DETACH)
+    return Plan(command, _replacement(cluster, service), flags=_DETACH, proposal={"Restarted": [service["ID"]]})
 
 
 def _roll_back(cluster: Cluster, service: api.Service, value: str) -> Plan:
@@ -187,7 +202,8 @@ def _roll_back(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = f"Restores the previous settings: {changed}." if changed else "Replaces the tasks, with the same settings."
     # If somebody changes the service before the command reads it, the command must not undo that change.
     flags = (*_DETACH, f"--if-version={service['Version']['Index']}")
-    return Plan(("service", "rollback", service["Spec"]["Name"]), effect, flags=flags)
+    command = ("service", "rollback", service["Spec"]["Name"])
+    return Plan(command, effect, flags=flags, proposal={"Services": [service["PreviousSpec"]]})
 
 
 def _promote(cluster: Cluster, service: api.Service, value: str) -> Plan:
@@ -199,7 +215,8 @@ def _promote(cluster: Cluster, service: api.Service, value: str) -> Plan:
 
 def _rebalance(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = "Moves tasks from full nodes to emptier ones, one at a time."
-    return Plan(("service", "rebalance", service["Spec"]["Name"]), effect, flags=_DETACH)
+    command = ("service", "rebalance", service["Spec"]["Name"])
+    return Plan(command, effect, flags=_DETACH, proposal={"Rebalanced": [service["ID"]]})
 
 
 def _remove(cluster: Cluster, service: api.Service, value: str) -> Plan:
@@ -207,7 +224,9 @@ def _remove(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = f"Stops {now} {pluralize(now, 'task')} and deletes the service with its settings."
     if sidecars := sidecar_names(cluster, service):
         effect += f" The tasks of {', '.join(sidecars)} stop too."
-    return Plan(("service", "rm", service["Spec"]["Name"]), effect, is_risky=True)
+    return Plan(
+        ("service", "rm", service["Spec"]["Name"]), effect, is_risky=True, proposal={"Removed": [service["ID"]]}
+    )
 
 
 def _drain(cluster: Cluster, node: api.Node, value: str) -> Plan:
@@ -231,28 +250,13 @@ def _drain(cluster: Cluster, node: api.Node, value: str) -> Plan:
         services = f"{unchecked} {pluralize(unchecked, 'service')}"
         effect += f" For {services}, it was not checked whether another node is suitable."
     drain = _availability(cluster, node, "drain", effect, is_risky=bool(stuck or unchecked))
-    return _with_volumes(cluster, node, drain, moves_volumes=bool(value))
-
-
-def _with_volumes(cluster: Cluster, node: api.Node, drain: Plan, moves_volumes: bool) -> Plan:
-    """Return the plan for a drain with its effect on the node's volumes."""
-    volumes = [volume for volume in volumes_on(cluster, node["ID"]) if volume["Placement"] != Policy.ANY]
-    if not volumes:
-        return drain
-    if moves_volumes:
-        names = shortened(", ".join(sorted(volume["Name"] for volume in volumes)), _MAX_NAMES)
-        note = f"Moves {names} to other nodes. Tasks keep running until most of their data is copied."
+    labels = {key: text for key, text in (node["Spec"].get("Labels") or {}).items() if key != MOVE_ON_DRAIN}
+    if value:
+        labels[MOVE_ON_DRAIN] = "true"
         *command, reference = drain.command
-        return replace(drain, command=(*command, "--move-volumes", reference), flags=_DETACH, notes=[note])
-    response = cluster.response(_drain_of(node["ID"]))
-    notes = response["Drain"] if response else ["It was not checked what happens to the node's volumes."]
-    has_users = any(volume["Services"] and volume["Placement"] != Policy.MOVE for volume in volumes)
-    return replace(drain, is_risky=drain.is_risky or has_users, notes=notes)
-
-
-def _drain_of(node_id: str) -> ApiPath[api.VolumeNotes]:
-    """Return the path of the API's call that describes what a drain means for volumes."""
-    return ApiPath(f"/pyswarm/nodes/{node_id}/volumes")
+        drain = replace(drain, command=(*command, "--move-volumes", reference), flags=_DETACH)
+    spec: api.NodeSpec = {**node["Spec"], "Availability": "drain", "Labels": labels}
+    return replace(drain, proposal={"UpdatedNode": node["ID"], "NodeSpec": spec})
 
 
 def _activate(cluster: Cluster, node: api.Node, value: str) -> Plan:

@@ -23,6 +23,7 @@ from pyswarm.dashboard.access import Access
 from pyswarm.dashboard.actions import is_within_role, plan, reads_for_plan
 from pyswarm.dashboard.commands import run_command
 from pyswarm.dashboard.daemon import Daemon
+from pyswarm.dashboard.hazards import judged
 from pyswarm.dashboard.live import Tabs
 from pyswarm.dashboard.sessions import LocalSessions, Session, Sessions
 
@@ -124,7 +125,8 @@ class Site:
 async def _plan(session: Session, body: Mapping[str, object]) -> object:
     """Return the command for a change, and its effect, without running it."""
     await session.follower.responses.read(reads_for_plan(session.follower.cluster, body))
-    return plan(session.follower.cluster, body).show()
+    planned = await judged(session.daemon, plan(session.follower.cluster, body))
+    return planned.show()
 
 
 async def _change(session: Session, body: Mapping[str, object]) -> object:

@@ -26,13 +26,14 @@ PURE_MODULES = {
     "manager/control/validation": "*",
     "manager/diagnosis": "*",
     "manager/dispatcher": "assignments inbox info nodes reports",
+    "manager/hazards": "*",
     "manager/images": "cache catalog findings holders keeper manifests node_orders orders usage",
     "manager/networks": "ambiguous_names attachments change_log encryption_problems fixed_addresses ingress_state"
     " key_rotation network_entries network_log network_state overlaps port_errors proxied_ports",
     "manager/notifications": "*",
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths releases"
-    " team_fields team_references team_rules teams",
+    " data team_fields team_references team_rules teams",
     "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
     " router_state servers settings traffic",
     "manager/routing/certificates": "findings",

@@ -11,6 +11,7 @@ from core.model import (
     Node,
     Objection,
     Service,
+    ServiceMode,
     ServiceSpec,
     Task,
     TaskState,
@@ -18,7 +19,7 @@ from core.model import (
     Volume,
     VolumeRuns,
 )
-from core.settings.volumes import SHARING, Policy, own_labels, settings_of
+from core.settings.volumes import PLACEMENT, SHARING, Policy, own_labels, settings_of
 from core.units import format_size
 from manager.queries.bindings import (
     Binding,
@@ -27,13 +28,13 @@ from manager.queries.bindings import (
     exclusive_volumes,
     has_slot_volumes,
     leaves_with_drain,
-    moves_on_drain,
     policy_of,
     present,
     size_of,
     starts_first,
     users_of,
 )
+from manager.queries.data import unbound_data
 from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_live
@@ -145,11 +146,26 @@ def of_tasks(view: View, service: Service, live: Iterable[Task], now: int) -> li
     if not has_named_volumes(service.spec.task) or level_of(view) < LEVEL_0_3:
         return []
     found: dict[str, Problem] = {}
-    for task in sorted(live, key=lambda task: (task.slot, task.id)):
+    tasks = sorted(live, key=lambda task: (task.slot, task.id))
+    for task in tasks:
         found.update({str(problem): problem for problem in _of_task(view, task, now)})
         if len(found) >= _MOST:
             break
-    return list(found.values())
+    return [*found.values(), *_split_volumes(view, service, tasks)]
+
+
+def _split_volumes(view: View, service: Service, tasks: Iterable[Task]) -> Iterator[Problem]:
+    """Yield a problem for each volume that replicas write on several nodes, each with its own data."""
+    node_ids = {task.node_id for task in tasks if task.status.state is TaskState.RUNNING}
+    if service.spec.mode is not ServiceMode.REPLICATED or len(node_ids) < 2:
+        return
+    for mount in unbound_data(view, service):
+        if mount.is_volume and mount.writes and not mount.is_per_slot:
+            yield Problem(
+                f"{mount} is split: the replicas of {service.spec.name} run on {len(node_ids)} nodes, and each node "
+                f"has its own data. To keep them on one node, give the volume the label {SHARING}=all; if it is a "
+                f"cache, {PLACEMENT}={Policy.ANY}"
+            )
 
 
 def of_task(view: View, task: Task, now: int) -> Iterator[str]:
@@ -306,7 +322,7 @@ def plan_of(view: View, spec: ServiceSpec) -> list[str]:
         for slot in range(1, last_slot + 1):
             for binding in bindings_of(view, service, slot):
                 by_name[binding.mounted.name] = _plan_of_binding(view, service, binding)
-    return [*by_name.values(), *_dropped(view, service)]
+    return list(by_name.values())
 
 
 def _plan_of_binding(view: View, service: Service, binding: Binding) -> str:
@@ -326,34 +342,6 @@ def _plan_of_binding(view: View, service: Service, binding: Binding) -> str:
             place += f", which {obstacle}"
     policy = policy_of(view, _effective_labels(mounted, volume))
     return f"volume {mounted.name} {place} (placement {policy})"
-
-
-def _dropped(view: View, service: Service) -> Iterator[str]:
-    """Describe the bound volumes that the service mounts now, but would not mount with its new spec."""
-    current = view.service(service.id)
-    kept = {mounted.name for mounted in mounted_by(service, 1)}
-    for binding in bindings_of(view, current, 1) if current is not None and can_bind(view, current) else ():
-        if binding.volume is not None and binding.volume.has_data and binding.mounted.name not in kept:
-            name, host = binding.mounted.name, binding.volume.hostname
-            yield f"volume {name} is no longer mounted by {service.spec.name}; its data stays on {host}"
-
-
-def of_drain(view: View, node: Node) -> list[str]:
-    """Describe what a drain of the node means for the volumes whose home it is."""
-    found = []
-    for volume in sorted(homed_on(view, node.id), key=lambda volume: volume.spec.name):
-        name, policy = volume.spec.name, policy_of(view, volume.labels)
-        users = ", ".join(service.spec.name for service in users_of(view, name))
-        move = f"To move it, run `pyswarm volume move {name}`"
-        if moves_on_drain(view, volume, node):
-            found.append(f"volume {name} moves to another node" + (f", with the tasks of {users}" if users else ""))
-        elif not users:
-            found.append(f"volume {name} stays on {volume.hostname}; no service uses it. {move}")
-        elif policy.waits:
-            found.append(f"volume {name} stays on {volume.hostname}, so the tasks of {users} stop. {move}")
-        else:
-            found.append(f"volume {name} stays on {volume.hostname}, and tasks of {users} start elsewhere WITHOUT it")
-    return found
 
 
 def homed_on(view: View, node_id: str) -> list[Volume]:

@@ -7,14 +7,15 @@ import click
 from core.settings.volumes import MOVE_ON_DRAIN
 from core.words import pluralize
 from pyswarm.cli.node.listing import nodes_argument
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_once, print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import LABEL, Choice, mapping
-from pyswarm.cli.volume.notes import print_drain
+from pyswarm.cli.volume.notes import print_left_behind
 from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import ApiError
+from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api
@@ -62,7 +63,7 @@ def update(
     update_node(client, reference, change)
     click.echo(reference)
     if node_id:
-        print_drain(client, node_id, volumes)
+        print_left_behind(client, node_id, volumes)
     if volumes and move_volumes and not detach:
         wait_for_drain(client, volumes)
         print_text(f"The old copies on {volumes[0]['Hostname']} are deleted after 24 hours.")
@@ -129,6 +130,7 @@ def update_node(client: Client, reference: str, change: Callable[[api.Node], boo
         found = read_node(client, reference)
         if not change(found):
             return False
+        check_change(client, {"UpdatedNode": found["ID"], "NodeSpec": found["Spec"]}, print_once)
         try:
             client.post(f"/nodes/{found['ID']}/update", found["Spec"], {"version": found["Version"]["Index"]})
             break

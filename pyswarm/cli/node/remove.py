@@ -10,7 +10,7 @@ from core.settings.volumes import MOVE_ON_DRAIN
 from pyswarm.cli.node.change import read_node, set_role, update_node, why_not_empty
 from pyswarm.cli.node.listing import nodes_argument
 from pyswarm.cli.node.logins import Logins, hostname
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_once, print_text
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.host import context_name
 from pyswarm.cli.volume.notes import print_lost
@@ -18,6 +18,7 @@ from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.contexts import Contexts
 from pyswarm.client.errors import fail_if
+from pyswarm.client.hazards import check_change
 from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.paths import stored_paths
@@ -48,7 +49,10 @@ def remove(ctx: click.Context, /, references: tuple[str, ...], force: bool, drai
             _take_out(ctx, read_node(ctx.obj, reference), None if ssh is None else parse_address(ssh))
         client: Client = ctx.obj
         volumes = volumes_on(client, read_node(client, reference)["ID"]) if force else []
-        client.delete(path_to("/nodes", resolve_node(client, reference)), {"force": force})
+        resolved = resolve_node(client, reference)
+        if force:
+            check_change(client, {"RemovedNode": resolved}, print_once)
+        client.delete(path_to("/nodes", resolved), {"force": force})
         click.echo(reference)
         print_lost(client, volumes)
 

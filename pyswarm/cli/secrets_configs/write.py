@@ -9,11 +9,12 @@ import sys
 import click
 
 from pyswarm.cli.node.change import change_labels
-from pyswarm.cli.output.printing import remove_each
+from pyswarm.cli.output.printing import print_once, remove_each
 from pyswarm.cli.parsing.commands import Command, command
 from pyswarm.cli.parsing.options import LABEL, mapping
 from pyswarm.cli.secrets_configs.show import one, several
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
+from pyswarm.client.hazards import check_change
 from pyswarm.common import api
 
 _STDIN = "-"
@@ -68,6 +69,7 @@ def _update(noun: str) -> Command:
             raise click.UsageError(f"nothing to change: give a file with the {noun}'s new data (- for standard input)")
         path = path_to(files_path(noun), name)
         if file is not None:
+            check_change(client, {"UpdatedSecret": name} if noun == "secret" else {"UpdatedConfig": name}, print_once)
             version = client.post(ApiPath[api.Created](f"/pyswarm{path}/versions"), {"Data": _read_data(file)})
             path = path_to(files_path(noun), version["ID"])
         found = client.get(path)

@@ -27,6 +27,7 @@ from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import tagged_image_name
+from pyswarm.client.hazards import check_change
 from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.client.stopping import mode_of
 from pyswarm.client.workloads import main_of
@@ -93,6 +94,7 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: F
     image = template["ContainerSpec"]["Image"]
     headers = headers_to_store(client, image, Console().warn) if given["with_registry_auth"] else {}
     warning = "" if given["no_resolve_image"] else pin_image(client, template, headers)
+    check_change(client, {"Services": [spec]}, print_once)
     if given["dry_run"]:
         print_explanation(client.post(ApiPath[api.Explanation]("/pyswarm/services/dry-run"), spec), is_dry_run=True)
         print_plan(client, [spec])

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 import click
 
 from core.words import pluralize
+from pyswarm.cli.output.printing import print_once
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_services
@@ -15,6 +16,7 @@ from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_waiting import wait_until_done
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import natural_sort_key
+from pyswarm.client.hazards import check_change
 from pyswarm.client.progress.report import VERIFY, Line, Report
 from pyswarm.common import api
 
@@ -49,7 +51,9 @@ def rebalance(
     def wait(service: str) -> None:
         wait_until_done(client, service, lambda _: RebalanceProgress(service), Console(quiet))
 
-    errors = for_each(services if len(services) == 1 else _largest_first(client, services), start)
+    ordered = services if len(services) == 1 else _largest_first(client, services)
+    check_change(client, {"Rebalanced": ordered}, print_once)
+    errors = for_each(ordered, start)
     if not detach:
         errors += for_each(started, wait)
     fail_if(errors)

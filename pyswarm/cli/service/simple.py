@@ -3,7 +3,7 @@
 import click
 
 from core.levels import LEVEL_0_3
-from pyswarm.cli.output.printing import remove_each
+from pyswarm.cli.output.printing import print_once, remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_scale
@@ -12,8 +12,9 @@ from pyswarm.cli.service.families import check_scalable
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.client.connection import Client, path_to
-from pyswarm.client.deployment.service_calls import send_update
+from pyswarm.client.deployment.service_calls import check_update, send_update
 from pyswarm.client.errors import ApiError, fail_if
+from pyswarm.client.hazards import check_change
 from pyswarm.client.workloads import with_kept_count
 from pyswarm.common import api
 
@@ -64,6 +65,7 @@ def _scale(client: Client, name: str, count: str) -> api.Service:
             mode["ReplicatedJob"]["TotalCompletions"] = int(count)
         else:
             raise click.ClickException(f"{name}: scale can only be used with replicated or replicated-job mode")
+        check_update(client, current, Console())
         send_update(client, current, Console())
     except ApiError as error:
         raise click.ClickException(f"{name}: {error.message}") from None
@@ -96,6 +98,7 @@ def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if if_version is not None:
         current["Version"]["Index"] = if_version
+    check_update(client, current, Console(), rollback=True)
     send_update(client, current, Console(), rollback=True)
     click.echo(service)
     follow_change(client, current, service, detach, quiet)
@@ -105,4 +108,5 @@ def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version
 @services_argument
 @click.pass_obj
 def remove(client: Client, services: tuple[str, ...]) -> None:
+    check_change(client, {"Removed": services}, print_once)
     remove_each(client, "/services", services)

@@ -18,7 +18,7 @@ from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.images import pin_image
-from pyswarm.client.deployment.service_calls import send_update
+from pyswarm.client.deployment.service_calls import check_update, send_update
 from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.client.workloads import main_of
 
@@ -70,6 +70,7 @@ def update(client: Client, /, service: str, **given: FlagValue) -> None:
         warnings.append(pin_image(client, template, headers))
     if given["route_add"]:
         offer_consent(client, [current["Spec"]])
+    check_update(client, current, Console(), rollback=given["rollback"])
     send_update(client, current, Console(), rollback=given["rollback"], headers=headers)
     for warning in filter(None, warnings):
         print_text(warning, err=True)

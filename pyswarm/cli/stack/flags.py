@@ -153,6 +153,12 @@ _OPTIONS = (
     ),
     click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files."),
     click.option(
+        "--share-data",
+        is_flag=True,
+        help="Deploy although a service would write to the volume of another stack, or of an equal service that is no "
+        "longer in the files.",
+    ),
+    click.option(
         "--ttl",
         type=POSITIVE_DURATION,
         help="Remove the stack with its volumes' data at this time after its last deployment, such as 72h. Only a new "
@@ -192,7 +198,10 @@ def deploy_options(command: F) -> F:
 
 def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
     """Return the options for the values of the flags that `deploy_options` adds."""
+    name_source = click.get_current_context().get_parameter_source("stack")
     return DeployOptions(
+        has_default_name=name_source is not click.core.ParameterSource.COMMANDLINE,
+        share_data=given["share_data"],
         prune=given["prune"],
         resolve_image=given["resolve_image"],
         with_registry_auth=given["with_registry_auth"],

@@ -4,10 +4,11 @@ from collections.abc import Iterable
 
 import click
 
-from pyswarm.cli.output.printing import print_warnings
+from pyswarm.cli.output.printing import print_once, print_warnings
 from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.hazards import check_change
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
@@ -38,6 +39,7 @@ def find_volume(client: Client, name: str) -> api.Volume | None:
 
 def send(client: Client, name: str, action: str, **fields: object) -> api.Volume:
     """Request an action such as `move`, and return the volume."""
+    check_change(client, {"Volumes": [{"Name": name, "Action": action, "Body": fields}]}, print_once)
     return client.post(ApiPath[api.Volume](f"{path_to(VOLUMES, name)}/{action}"), fields)
 
 

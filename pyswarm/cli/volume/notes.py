@@ -4,11 +4,10 @@ A daemon of an earlier version lacks these API calls. The functions then find no
 """
 
 from collections.abc import Iterable
-from typing import Literal
 
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.volume.calls import find_volume, print_problems
-from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.volumes import volumes_on
@@ -19,7 +18,8 @@ def problems_of(client: Client, service: api.ChangedService) -> list[str]:
     """Return what is wrong with the volumes of a service."""
     if not named_volumes(service["Spec"]):
         return []
-    return _texts(client, f"/pyswarm/services/{service['ID']}/volumes", "Problems")
+    path = ApiPath[api.VolumeNotes](f"/pyswarm/services/{service['ID']}/volumes")
+    return (unless_not_found(lambda: client.get(path)) or {}).get("Problems") or []
 
 
 def print_problems_of(client: Client, services: Iterable[api.ChangedService]) -> None:
@@ -38,11 +38,8 @@ def print_plan(client: Client, specs: Iterable[api.ServiceSpec], err: bool = Fal
     print_warnings(warning for response in responses for warning in response.get("Warnings") or ())
 
 
-def print_drain(client: Client, node_id: str, before: Iterable[api.Volume]) -> None:
-    """Print what the drain of a node means for its volumes. `before` are the node's volumes before the drain."""
-    for text in _texts(client, path_to("/pyswarm/nodes", node_id) + "/volumes", "Drain"):
-        print_text(text, err=True)
-    # With the placement `prefer`, a task may have started elsewhere already.
+def print_left_behind(client: Client, node_id: str, before: Iterable[api.Volume]) -> None:
+    """Print the remedies for volumes whose tasks have left a drained node. `before` are its earlier volumes."""
     staying = {volume["Name"] for volume in volumes_on(client, node_id)}
     print_lost(client, (volume for volume in before if volume["Name"] not in staying))
 
@@ -50,7 +47,3 @@ def print_drain(client: Client, node_id: str, before: Iterable[api.Volume]) -> N
 def print_lost(client: Client, volumes: Iterable[api.Volume]) -> None:
     """Print the remedies for volumes that have lost their node."""
     print_problems(filter(None, (find_volume(client, volume["Name"]) for volume in volumes)))
-
-
-def _texts(client: Client, path: str, field: Literal["Problems", "Drain"]) -> list[str]:
-    return list((unless_not_found(lambda: client.get(ApiPath[api.VolumeNotes](path))) or {}).get(field) or ())

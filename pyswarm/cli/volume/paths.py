@@ -5,11 +5,12 @@ import os
 import click
 
 from core.words import shortened
-from pyswarm.cli.output.printing import Listing, print_listing, print_text, print_warnings
+from pyswarm.cli.output.printing import Listing, print_listing, print_once, print_text, print_warnings
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.completion import complete_names, complete_nodes
 from pyswarm.client.connection import Client
+from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.paths import PATHS, stored_paths
 from pyswarm.common import api
@@ -52,7 +53,9 @@ def list_paths(client: Client, template: str, quiet: bool) -> None:
 def adopt(client: Client, name: str, node: str, create: bool) -> None:
     _read(client)
     name = _absolute(client, name)
-    client.post(f"{PATHS}/adopt", {"Path": name, "Node": resolve_node(client, node), "Create": create})
+    node = resolve_node(client, node)
+    check_change(client, {"AdoptedPaths": {name: node}}, print_once)
+    client.post(f"{PATHS}/adopt", {"Path": name, "Node": node, "Create": create})
     print_text(name)
 
 

@@ -5,7 +5,7 @@ from functools import partial
 
 import click
 
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_once, print_text
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import find_volume, volumes_argument
@@ -13,6 +13,7 @@ from pyswarm.cli.volume.progress import removal_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import fail_if
+from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
@@ -34,6 +35,8 @@ def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy:
 
     def delete(name: str) -> None:
         before = find_volume(client, name)
+        if not copy:
+            check_change(client, {"Volumes": [{"Name": name, "Action": "remove"}]}, print_once)
         client.delete(path_to(VOLUMES, name), {"force": force, "node": resolve_node(client, node), "copy": copy})
         wait_for_volume(client, name, partial(removal_report, name))
         if copy:

@@ -9,9 +9,6 @@ from core.settings.labels import STACK
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.section import Section
 
-IMAGE = "com.docker.stack.image"
-"""The label with the image as written in the file, without the digest that is added later."""
-
 
 def scoped(stack: str, name: str) -> str:
     return f"{stack}_{name}"

@@ -4,13 +4,13 @@ import re
 from collections.abc import Mapping
 
 from core.docker.images import is_image_name
-from core.settings.labels import COMPOSE_SERVICE
+from core.settings.labels import COMPOSE_SERVICE, IMAGE
 from core.settings.sidecars import SHARES, SIDECAR_OF
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.families import family_labels
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
-from pyswarm.client.compose.names import IMAGE, labelled, object_name, scoped, service_name, undefined
+from pyswarm.client.compose.names import labelled, object_name, scoped, service_name, undefined
 from pyswarm.client.compose.networks import attachments, is_on_host_network
 from pyswarm.client.compose.routes import labels_with_routes
 from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options

@@ -5,9 +5,10 @@ from enum import Enum
 from typing import NamedTuple
 
 from core.docker import images
+from core.settings.labels import IMAGE
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import IMAGE, service_name
+from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.section import Section
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.images import registry_path

@@ -8,9 +8,10 @@ from dataclasses import dataclass, field, replace
 
 from core.docker.images import CLUSTER_REGISTRY, cluster_reference, split_reference
 from core.errors import PyswarmError
+from core.settings.labels import IMAGE
 from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name, name_part
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import IMAGE, service_name
+from pyswarm.client.compose.names import service_name
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.build_or_pull import built_services, named_image
 from pyswarm.client.deployment.desired import DesiredStack

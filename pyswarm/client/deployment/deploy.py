@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from core.settings.releases import Action
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.builds import StackBuilds
+from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.deploy import deploy_directly
 from pyswarm.client.deployment.direct.sending import description
@@ -32,6 +33,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
 
     Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
     """
+    across_restarts(lambda: check_data(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn)
     before, headers, hints = across_restarts(
         lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
     )

@@ -1,6 +1,6 @@
 """The desired state of a stack: the objects that its files describe, checked against the cluster."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
 from typing import NamedTuple
 
@@ -34,7 +34,6 @@ from pyswarm.client.deployment.safe_defaults import with_safe_defaults
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.inputs.families import FAMILIES
-from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.lookups import require_own
 from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.workloads import with_kept_count
@@ -84,8 +83,7 @@ def desired_stack(
         services = with_safe_defaults(services, stack)
     for warning in () if options.is_safe else once_each(short_starts(stack)):
         reporter.warn(warning)
-    foreign = _foreign_volumes(stack, name, services, existing, options.is_safe)
-    for warning in (*copied.warnings, *on_nodes.warnings, *foreign):
+    for warning in (*copied.warnings, *on_nodes.warnings):
         reporter.warn(f"WARNING: {warning}")
     desired = DesiredStack(name, networks, external, files, services, stack, copied, [*copied.notes, *on_nodes.notes])
     for service in desired.services:
@@ -149,29 +147,6 @@ def _check_owner(client: Client, stack: Stack, name: str, intent: str) -> None:
                     require_own(client, stack_of(object_name(name, key, definition)), intent)
             except ApiError as error:
                 definition.fail("name", f"remove this key. {error.reason}")
-
-
-def _foreign_volumes(
-    stack: Stack, name: str, services: Sequence[api.ServiceSpec], existing: Sequence[api.Service], is_safe: bool
-) -> Iterator[str]:
-    """Yield a warning for each volume that another stack defines too. With `is_safe`, refuse a new mount of it."""
-    used = {mount["Source"] for service in services for mount in named_volumes(service)}
-    owners: dict[str, set[str]] = {}
-    for mount in (mount for service in existing for mount in named_volumes(service["Spec"])):
-        # The mount of an external volume has no labels.
-        if owner := ((mount.get("VolumeOptions") or {}).get("Labels") or {}).get(STACK):
-            owners.setdefault(mount["Source"], set()).add(owner)
-    for key, table in stack.volumes.items():
-        definition = Section(table, f"volumes.{key}")
-        volume = object_name(name, key, definition)
-        if volume in used and not is_external(definition) and (others := owners.get(volume, set()) - {name}):
-            problem = (
-                f"the stack {min(others)} mounts the volume {volume} too, so both would use the same data: choose "
-                "another name, or write `external: true` to share it"
-            )
-            if is_safe and name not in owners[volume]:
-                definition.fail("name" if "name" in definition else "", problem)
-            yield problem
 
 
 def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None:

@@ -25,6 +25,12 @@ class DeployOptions(NamedTuple):
     """The release policy. `with_cluster_settings` replaces None by the cluster's."""
     has_releases: bool = False
     """Whether the cluster carries out releases. `with_cluster_settings` sets it."""
+    stores_origin: bool = False
+    """Whether the cluster's releases store their project's origin. `with_cluster_settings` sets it."""
+    has_default_name: bool = False
+    """Whether the command does not name the stack."""
+    share_data: bool = False
+    """Whether a service may write to a volume beside a service that has left the files, or that another stack has."""
     message: str = ""
     """The user's description of the release."""
     ttl: int | None = None

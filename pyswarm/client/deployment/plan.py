@@ -7,6 +7,7 @@ from core.settings.releases import Action
 from core.settings.sidecars import SHARES
 from pyswarm.client.connection import Client, files_path, path_to
 from pyswarm.client.deployment.builds import StackBuilds
+from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack, add_ids
 from pyswarm.client.deployment.explanations import release_findings
 from pyswarm.client.deployment.options import DeployOptions
@@ -35,6 +36,7 @@ def plan_stack(
     client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter, show_values: bool = False
 ) -> list[str]:
     """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
+    check_data(client, desired, options, reporter)
     existing = services_by_name(client, desired.name)
     builds = StackBuilds(client, desired, options, reporter)
     needed_builds = builds.plan()

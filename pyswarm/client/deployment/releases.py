@@ -3,14 +3,13 @@
 import getpass
 import secrets
 import socket
-import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
-from pathlib import Path
 
-from core.levels import LEVEL_0_4
+from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
 from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.deployment.checkout import commit_in, origin_of
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
 from pyswarm.client.deployment.options import DeployOptions
@@ -24,8 +23,6 @@ from pyswarm.common.json_objects import omit_none
 _TOO_LARGE = 413
 REGISTRY_AUTH = "X-Registry-Auth"
 NOTHING_CHANGED = "No service was changed."
-_COMMIT = "# branch.oid "
-_GIT_SECONDS = 10
 
 
 def path_of(stack: str, rest: str) -> str:
@@ -41,7 +38,8 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
             raise  # a worker responds with the same status as a manager without a leader
         cluster = across_restarts(lambda: client.get("/swarm"), NOTHING_CHANGED, reporter.warn)
     policy = options.policy or cluster["Spec"].get("ReleasePolicy", SWARM)
-    options = options._replace(policy=policy, has_releases=cluster.get("FeatureLevel", 0) >= LEVEL_0_4)
+    level = cluster.get("FeatureLevel", 0)
+    options = options._replace(policy=policy, has_releases=level >= LEVEL_0_4, stores_origin=level >= LEVEL_0_5)
     if policy == SAFE:
         require_releases(options, "the release policy safe")
     if options.ttl:
@@ -88,13 +86,14 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
         for name in [spec["Name"]]
     ]
     paused = (spec for spec in desired.services if (spec.get("UpdateConfig") or {}).get("FailureAction") == "pause")
+    origin = origin_of(desired.source.folder) if options.stores_origin else None
     return {
         "Services": services,
         "Networks": desired.networks,
         "Secrets": desired.files["secret"],
         "Configs": desired.files["config"],
         "Prune": options.prune,
-        **omit_none(TTL=options.ttl),
+        **omit_none(TTL=options.ttl, Origin=origin),
         "KeepPaused": [spec["Name"] for spec in paused],
         **commit_in(desired.source.folder),
         **settings_of(options),
@@ -143,18 +142,3 @@ def sender() -> Mapping[str, object]:
     with suppress(KeyError, OSError):  # a user in a container may have no name
         found["ClientUser"] = getpass.getuser()
     return found
-
-
-def commit_in(folder: Path) -> Mapping[str, object]:
-    """Return the fields of a release with the commit of `folder`, and whether tracked files differ from it.
-
-    Return no fields if the folder is in no repository, or if Git is missing.
-    """
-    command = ("git", "--no-optional-locks", "status", "--porcelain=v2", "--branch", "--untracked-files=no")
-    with suppress(OSError, subprocess.SubprocessError):
-        done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, timeout=_GIT_SECONDS)
-        lines = done.stdout.decode(errors="replace").splitlines()
-        for commit in (line.removeprefix(_COMMIT) for line in lines if line.startswith(_COMMIT)):
-            if commit != "(initial)":
-                return {"Commit": commit, "Dirty": not all(line.startswith("#") for line in lines)}
-    return {}

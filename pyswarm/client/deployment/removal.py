@@ -10,6 +10,7 @@ from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError, unless_not_found
+from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import Supporting, name_of, objects_of, require_own
 from pyswarm.client.paths import folders_used_by
 from pyswarm.client.retry import INTERVAL, across_restarts
@@ -38,6 +39,11 @@ def remove_stack(
     if not (services or own or any(others.values())):
         reporter.warn(f"Nothing found in stack: {stack}")
         return []
+    proposal: api.Proposal = {
+        "Removed": [service["ID"] for service in services],
+        "Volumes": [{"Name": name, "Action": "remove"} for name in own],
+    }
+    check_change(client, proposal, reporter.warn_once)
     folders = folders_used_by(client, services)
     errors = remove_objects(client, "services", services, reporter)
     for collection, items in others.items():

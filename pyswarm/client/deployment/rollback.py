@@ -19,6 +19,7 @@ from pyswarm.client.deployment.releases import (
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import image_of, registry_headers
 from pyswarm.client.errors import ApiError, OperationFailed
+from pyswarm.client.hazards import check_change, release_proposal
 from pyswarm.client.lookups import network_names, services_by_name, specs_of
 from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.releases import changed_services, ending, heading
@@ -57,6 +58,8 @@ def roll_back_stack(
         entries = changed_services(tried.get("Release"))
     except ApiError as error:
         raise OperationFailed(error.reason) from None
+    proposal = release_proposal(entries)
+    across_restarts(lambda: check_change(client, proposal, reporter.warn_once), NOTHING_CHANGED, reporter.warn)
     if options.with_registry_auth:
         request["RegistryAuth"] = {
             item["Name"]: registry_headers(client, image_of(item["Spec"]), True, reporter)[REGISTRY_AUTH]

@@ -7,6 +7,7 @@ from core.levels import COMPLETE_SPEC_HEADER, LEVEL_0_3
 from core.settings import routes
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.hazards import check_change
 from pyswarm.client.inputs.families import WORKLOADS
 from pyswarm.common import api
 
@@ -63,6 +64,13 @@ def check_services(client: Client, specs: Sequence[api.ServiceSpec], reporter: R
     response = client.post(path, specs)
     for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(f"WARNING: {warning}")
+
+
+def check_update(client: Client, current: api.Service, reporter: Reporter, rollback: bool = False) -> None:
+    """Report what `send_update` with the same arguments would do to data."""
+    spec = current.get("PreviousSpec") if rollback else current["Spec"]
+    if spec:
+        check_change(client, {"Services": [spec]}, reporter.warn_once)
 
 
 def send_update(

@@ -3,17 +3,17 @@
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from itertools import starmap
-from posixpath import normpath
 
 from core.settings import ready
+from core.settings.hazards import HazardCode
 from core.settings.routes import valid_routes
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
-from pyswarm.client.deployment.desired import DesiredStack
+from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.safe_defaults import START_FIRST, obstacle
+from pyswarm.client.hazards import hazards_of, report
 from pyswarm.client.lookups import filters_for, network_names, services_by_name
 from pyswarm.client.stopping import is_job
-from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
 from pyswarm.common.spec_changes import changes, versions
@@ -58,19 +58,18 @@ def warn_of_side_effects(
     if not checked:
         return
     running = _running_tasks(client, desired.name)
-    for spec in checked:
+    unannounced = set()
+    for spec in replaced:
         tasks = running.get(spec["Name"])
-        if not tasks:
-            continue
-        if spec in replaced and (text := outage(spec, specs, tasks)):
+        if tasks and (text := outage(spec, specs, tasks)):
             reporter.warn(text)
-        if main_of(spec):
-            continue  # a sidecar may have the volumes of its main task
-        for path in _unnamed_volumes(spec, tasks[0]):
-            reporter.warn(
-                f"WARNING: the data of {spec['Name']} in {path} is lost with each task, because its image declares a "
-                "volume there that has no name: to keep it, mount a named volume at this path"
-            )
+        else:
+            unannounced.add(spec["Name"])
+    names = [spec["Name"] for spec in checked]
+    for hazard in hazards_of(client, {"Services": with_placeholder_ids(checked), "Restarted": names}):
+        is_outage = hazard["Code"] == HazardCode.RESTARTED and hazard["Service"] in unannounced
+        if is_outage or hazard["Code"] == HazardCode.UNNAMED_VOLUME:
+            report([hazard], reporter.warn_once)
 
 
 def _running_tasks(client: Client, stack: str) -> dict[str, list[api.Task]]:
@@ -103,13 +102,3 @@ def outage(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec], tasks: S
     sites = ", ".join(dict.fromkeys(route.key.removesuffix("/") for route in valid_routes(spec["Labels"])))
     subject = f"{sites} is down while {name} restarts" if sites else f"{name} is down while it restarts"
     return f"! {subject}: {reason or 'its `update_config` has the order stop-first'}"
-
-
-def _unnamed_volumes(spec: api.ServiceSpec, task: api.Task) -> list[str]:
-    """Return the paths of the volumes that the task's image declares, and at which `spec` mounts nothing."""
-    container = spec["TaskTemplate"]["ContainerSpec"]
-    mounted = [mount["Target"] for mount in container.get("Mounts") or ()]
-    if isinstance(tmpfs := (container.get("RunOptions") or {}).get("Tmpfs"), list):
-        mounted += [str(text).partition(":")[0] for text in tmpfs]
-    declared = task["Status"].get("ContainerStatus", {}).get("ImageVolumes", ())
-    return sorted(set(map(normpath, declared)) - set(map(normpath, mounted)))

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from pyswarm.client.compose.names import IMAGE
+from core.settings.labels import IMAGE
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.images import is_never_pulled, pin_image
 from pyswarm.client.deployment.options import DeployOptions

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from pyswarm.common.api.base import *
     from pyswarm.common.api.cluster import *
     from pyswarm.common.api.engine import *
+    from pyswarm.common.api.hazards import *
     from pyswarm.common.api.monitoring import *
     from pyswarm.common.api.networks import *
     from pyswarm.common.api.routing import *

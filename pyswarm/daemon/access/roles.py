@@ -62,6 +62,7 @@ _VIEWER = (
     "GET /pyswarm/images/{ref:.+}",
     "GET /pyswarm/port-forward/{ref}",
     "POST /pyswarm/certificates/root",
+    "POST /pyswarm/hazards",
 )
 _CONTAINER_CALLS = (
     "GET /containers/{ref}/json",

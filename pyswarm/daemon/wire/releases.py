@@ -11,6 +11,7 @@ from core.model import (
     ReleaseRequest,
     WantedService,
 )
+from core.model.releases import Origin
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
 from manager.queries.releases import unpacked
@@ -60,7 +61,14 @@ def _read_options(fields: Fields, by: str) -> ReleaseOptions:
         client_user=fields.text("ClientUser"),
         client_host=fields.text("ClientHost"),
         by=by,
+        origin=read_origin(fields.child("Origin")),
     )
+
+
+def read_origin(fields: Fields | None) -> Origin | None:
+    if fields is None:
+        return None
+    return Origin(fields.text("FirstCommit"), fields.texts("Remotes"), fields.text("Folder"))
 
 
 def _read_service(fields: Fields) -> WantedService:

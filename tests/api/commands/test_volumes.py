@@ -193,7 +193,10 @@ async def test_target_is_listed_and_removed_once_no_volume_uses_it(pyswarm, node
 
 async def test_stack_rm_keeps_the_volume_and_volume_rm_deletes_it(pyswarm, nodes):
     removed = await pyswarm("stack", "rm", "shop")
-    assert removed.stderr == "Volume shop_data stays on w1. To delete its data: pyswarm volume rm shop_data\n"
+    assert removed.stderr.splitlines() == [
+        "WARNING: shop_db is removed, and stops serving volume shop_data on w1. The data stays",
+        "Volume shop_data stays on w1. To delete its data: pyswarm volume rm shop_data",
+    ]
     failed = await nodes.run("volume rm shop_data", error="it is in use")
     assert (failed.exit, failed.stderr) == (1, "cannot delete the data of shop_data: it is in use\n")
     assert (await nodes.run("volume rm shop_data")).lines[-1] == "Removed shop_data."
@@ -217,7 +220,7 @@ async def test_stack_rm_with_volumes_deletes_only_the_volumes_of_the_stack(pyswa
 
 async def test_stack_rm_with_volumes_reports_failures_and_can_be_repeated(pyswarm, nodes):
     failed = await nodes.run("stack rm --volumes shop", error="it is in use")
-    assert (failed.exit, failed.stderr) == (1, "Failed to remove volume shop_data: it is in use\n")
+    assert (failed.exit, failed.stderr.splitlines()[1:]) == (1, ["Failed to remove volume shop_data: it is in use"])
     await nodes.set_state("w1", NodeState.DOWN)
     failed = await nodes.run("stack rm --volumes shop")
     assert (failed.exit, "has data on w1, which is not ready" in failed.stderr) == (1, True)
@@ -270,7 +273,9 @@ async def test_drain_says_that_the_volume_stays(pyswarm, nodes):
 async def test_drain_warns_if_a_task_starts_elsewhere_without_its_data(pyswarm, nodes):
     await pyswarm("update", "--volume-placement", "prefer")
     drained = await pyswarm("node", "update", "--availability", "drain", "w1")
-    assert drained.stderr.startswith("WARNING: volume shop_data started on w2 without its data")
+    before, after = drained.stderr.splitlines()
+    assert before.endswith("tasks of shop_db start elsewhere WITHOUT it")
+    assert after.startswith("WARNING: volume shop_data started on w2 without its data")
 
 
 async def test_drain_moves_the_volumes_on_request_and_only_this_time(pyswarm, nodes):
@@ -283,7 +288,9 @@ async def test_drain_moves_the_volumes_on_request_and_only_this_time(pyswarm, no
 
 async def test_forced_node_rm_names_the_volumes_that_lose_their_node(pyswarm, nodes):
     removed = await pyswarm("node", "rm", "--force", "w1")
-    assert removed.stderr.startswith("WARNING: volume shop_data is on w1, which was removed")
+    before, after = removed.stderr.splitlines()
+    assert before == "WARNING: node w1 has the data of these volumes: shop_data"
+    assert after.startswith("WARNING: volume shop_data is on w1, which was removed")
 
 
 async def test_nodes_show_their_version(pyswarm, nodes):
@@ -340,7 +347,7 @@ async def test_no_command_claims_plain_success_after_a_start_without_the_data(py
     ]
     for result in results:
         assert result.exit == 0
-        assert result.stderr.startswith("WARNING: volume shop_data started on w2 without its data")
+        assert "WARNING: volume shop_data started on w2 without its data" in result.stderr
         assert result.lines[-1].endswith("is up to date, but its volumes need attention")
         assert "converged" not in result.stdout
     explained = await pyswarm("stack", "explain", "shop")

@@ -12,10 +12,10 @@ import aiohttp
 import pytest
 
 from core.model import UpdateState, UpdateStatus
+from core.settings.labels import IMAGE
 from manager.state.store import Transaction
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.compose.load import load
-from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import DesiredStack, desired_stack

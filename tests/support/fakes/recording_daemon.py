@@ -46,9 +46,10 @@ class RecordingDaemon(ThreadingMixIn, UnixStreamServer):
             super().handle_error(request, client_address)
 
     def written(self) -> list[Request]:
-        """Return the requests other than GET and HEAD since the last call."""
+        """Return the requests that change something since the last call."""
         requests, self.requests = self.requests, []
-        return [request for request in requests if request.method not in ("GET", "HEAD")]
+        sent = [request for request in requests if request.method not in ("GET", "HEAD")]
+        return [request for request in sent if request.path != "/pyswarm/hazards"]
 
 
 @contextmanager

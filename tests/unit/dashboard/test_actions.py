@@ -129,19 +129,6 @@ def test_drain_names_services_that_no_other_node_can_run(found: Cluster):
     assert drained.is_risky
 
 
-def test_drain_with_volumes_is_risky_unless_they_move(found: Cluster):
-    found.volumes = {"id-data": volume("data", "db"), "id-cache": volume("cache", "web", Placement="any")}
-    asked = request(found, "drain", name="w1")
-    for path in reads_for_plan(found, asked):
-        found.responses[path] = {"Nodes": [{"ID": "id-w2", "Objections": []}], "Drain": ["db stops"]}
-    stays, moves = plan(found, asked), plan(found, {**asked, "value": "on"})
-    assert (stays.notes, stays.is_risky, moves.is_risky) == (["db stops"], True, False)
-    assert moves.show()["command"] == "pyswarm node update --availability drain --move-volumes w1"
-    assert moves.notes[0].startswith("Moves data to other nodes.")
-    found.responses.clear()
-    assert "not checked" in plan(found, asked).notes[0]
-
-
 @pytest.mark.parametrize(("labels", "starts_first"), [({}, False), ({"pyswarm.volume.sharing": "all"}, True)])
 def test_restart_promises_start_first_only_if_the_volumes_allow_it(found: Cluster, labels: Json, starts_first: bool):
     found.services["id-db"]["Spec"]["UpdateConfig"] = {"Order": "start-first"}

@@ -26,6 +26,7 @@ from pyswarm.client.deployment.routes import check_routes
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
+from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import network_names, services_by_name, services_of, specs_of
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.workloads import group_of, with_kept_count
@@ -68,6 +69,8 @@ def roll_back_directly(
         )
     check_record(stack, record)
     restoration = plan_restoration(client, stack, record.specs, with_registry_auth, reporter)
+    removed = [service["ID"] for service in restoration.removed]
+    check_change(client, {"Services": restoration.specs, "Removed": removed}, reporter.warn_once)
     has_changes = bool(restoration.removed or restoration.specs)
     if not has_changes:
         reporter.info(f"{stack} is in its earlier state already")

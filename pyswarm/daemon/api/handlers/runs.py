@@ -14,9 +14,10 @@ from core.model import Service, Task, TaskState
 from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.transport.hijack import Connection
 from core.transport.streams import MAX_DATA, Stream
+from manager.hazards.writers import check_no_second_writer
 from manager.queries.tasks import ended_by_itself, is_dead, is_wanted
 from manager.teams import policy
-from manager.workloads.one_offs import check_no_second_writer, one_off_spec
+from manager.workloads.one_offs import one_off_spec
 from proto.streams_pb2 import EngineCall, StreamRequest
 from pyswarm.common import api
 from pyswarm.common.http import as_json, read_body

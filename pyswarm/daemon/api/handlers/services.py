@@ -25,6 +25,7 @@ from pyswarm.common import api
 from pyswarm.common.http import as_json, json_response, read_body
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.author import author
+from pyswarm.daemon.api.handlers.hazards import data_warnings
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.own_fields import with_no_new_privileges, with_own_fields
 from pyswarm.daemon.api.registry_auth import with_credentials
@@ -74,9 +75,10 @@ def _status(counts: TaskCounts) -> bytes:
 async def create(request: web.Request) -> web.Response:
     cluster = control(request)
     spec = with_credentials(read_service_spec(await read_body(request)), request)
+    warnings = data_warnings(request, spec, None)
     service = await rpc(cluster.create_service(spec, new_request_id(), author(request), _is_with_stack(request)))
     log_change(request, service.spec.name, "create")
-    warnings = warnings_about(request, spec, None, service)
+    warnings += warnings_about(request, spec, None, service)
     return json_response(api.Created(ID=service.id, **omit_zero(Warnings=warnings)), status=201)
 
 
@@ -106,10 +108,11 @@ async def update(request: web.Request) -> web.Response:
         current = _stored_at(request, ref, wanted) or await rpc(cluster.get_service(ref))
         if COMPLETE_SPEC_HEADER not in request.headers:
             spec = _with_omitted_fields(request, spec, body, current.spec)
+            warnings = data_warnings(request, spec, current)
         spec = with_credentials(spec, request, current)
         service = await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
         log_change(request, current.spec.name, "update")
-        warnings = warnings_about(request, spec, current, service)
+        warnings += warnings_about(request, spec, current, service)
     return json_response(api.Warnings(Warnings=warnings or None))
 
 

@@ -8,13 +8,15 @@ from core.errors import NotFound
 from core.model import LocalState, Node, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
 from manager.control.validation import validate_service_spec
+from manager.hazards.nodes import of_drain
+from manager.hazards.proposal import Proposal
+from manager.hazards.services import hidden_data
 from manager.queries import bindings
 from manager.queries.lookup import find_service
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_live
 from manager.state.store import View, lookup
 from manager.state.store.level import level_for, level_of
-from manager.storage.paths import advice
 from manager.storage.volumes import problems
 from manager.storage.volumes.findings import of_tasks
 from pyswarm.common import api
@@ -110,14 +112,16 @@ async def of_spec(request: web.Request) -> web.Response:
     cluster, spec = control(request), read_service_spec(await read_body(request))
     validate_service_spec(spec)
     view, _ = await cluster.read_state()
-    return json_response(api.VolumeNotes(Plan=problems.plan_of(view, spec), Warnings=problems.of_spec(view, spec)))
+    hidden = hidden_data(view, Proposal(specs={spec.name: spec}))
+    plan = [*problems.plan_of(view, spec), *(hazard.message for hazard in hidden)]
+    return json_response(api.VolumeNotes(Plan=plan, Warnings=problems.of_spec(view, spec)))
 
 
 async def of_node(request: web.Request) -> web.Response:
     """Return in `Drain` what a drain of the node means for its volumes and for the paths that services mount."""
     view, _ = await control(request).read_state()
     node = lookup(view, Node, request.match_info["ref"])
-    return json_response(api.VolumeNotes(Drain=[*problems.of_drain(view, node), *advice.of_drain(view, node)]))
+    return json_response(api.VolumeNotes(Drain=[hazard.message for hazard in of_drain(view, node)]))
 
 
 async def _respond_volume(request: web.Request, ref: str) -> web.Response:

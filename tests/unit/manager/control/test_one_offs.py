@@ -7,7 +7,8 @@ import pytest
 from core.errors import FailedPrecondition, InvalidArgument
 from core.levels import LEVEL
 from core.model import NodeState, Service, ServiceSpec, TaskState, Volume
-from manager.workloads.one_offs import check_no_second_writer, one_off_spec
+from manager.hazards.writers import check_no_second_writer
+from manager.workloads.one_offs import one_off_spec
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 

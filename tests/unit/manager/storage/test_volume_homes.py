@@ -26,6 +26,9 @@ from manager.control import nodes
 from manager.control.explain import Scratch, explain_service
 from manager.control.validation import validate_service_spec
 from manager.diagnosis.counts import count_tasks
+from manager.hazards.judge import hazards_of
+from manager.hazards.nodes import of_drain
+from manager.hazards.proposal import Proposal
 from manager.scheduler.scheduler import MAX_TASKS
 from manager.storage.volumes import problems
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
@@ -92,7 +95,7 @@ def test_placement_any_releases_a_task_that_waits_for_its_node(cluster):
 def test_REP_07_drain_stops_a_pinned_task_until_the_node_is_active(cluster):
     db = cluster.deploy(using())
     home = cluster.volume().node_id
-    assert "so the tasks of db stop" in problems.of_drain(cluster.store, cluster.node(home))[0]
+    assert "so the tasks of db stop" in next(of_drain(cluster.store, cluster.node(home))).message
     cluster.set_availability(home, Availability.DRAIN)
     cluster.follow()
     assert "which is drained" in cluster.only_task(db).status.err
@@ -397,7 +400,8 @@ def test_report_on_volumes_keeps_the_version_of_the_node(cluster):
 
 def test_plan_names_the_data_that_a_renamed_volume_leaves(cluster):
     cluster.deploy(using(placement=on("a")))
-    assert problems.plan_of(cluster.store, using(mount("new")))[1].endswith("its data stays on a")
+    hazard = hazards_of(cluster.store, Proposal({"db": using(mount("new"))}))[0]
+    assert hazard.message.endswith("its data stays on a")
 
 
 def test_rebalance_leaves_a_task_that_runs_away_from_its_data():

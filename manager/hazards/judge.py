@@ -1,0 +1,37 @@
+"""Applies all rules to a proposal."""
+
+from collections.abc import Callable, Iterable
+
+from manager.hazards import nodes, services, stacks, volumes, writers
+from manager.hazards.proposal import Hazard, Proposal
+from manager.state.store import View
+
+_RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
+    stacks.other_project,
+    stacks.data_of_removed_stack,
+    stacks.data_in_checkout,
+    stacks.foreign_volumes,
+    stacks.left_over_services,
+    writers.second_writers,
+    writers.more_replicas,
+    services.mount_settings,
+    services.hidden_data,
+    services.fewer_replicas,
+    services.excluded_homes,
+    services.removals,
+    services.restarts,
+    services.unnamed_volumes,
+    services.rebalances,
+    volumes.weaker_settings,
+    volumes.weaker_default,
+    volumes.commands,
+    volumes.adopted_paths,
+    nodes.update,
+    nodes.removal,
+)
+
+
+def hazards_of(view: View, proposal: Proposal) -> list[Hazard]:
+    """Return what the change would do to data. A team's `view` has only its own objects."""
+    found = (hazard for rule in _RULES for hazard in rule(view, proposal))
+    return list(dict.fromkeys(found))

@@ -1,0 +1,73 @@
+"""The input and the result of the rules."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from core.model import Node, Service, ServiceSpec, VolumeCommand
+from core.model.releases import Origin
+from core.settings.hazards import HazardCode
+from manager.state.store import View
+
+
+class Hazard(NamedTuple):
+    code: HazardCode
+    message: str
+    refusal: str = ""
+    """Set if the command must not continue: a sentence that says how to override this."""
+    service: str = ""
+    """The name of the service that a client can point to in its files, if any."""
+    volume: str = ""
+
+
+@dataclass(frozen=True)
+class Deployment:
+    """What only the client knows about the deployment of a stack."""
+
+    stack: str
+    is_safe: bool = False
+    """Whether the release policy is `safe`."""
+    shares_data: bool = False
+    """Whether the user has given --share-data."""
+    origin: Origin | None = None
+    is_named_by_folder: bool = False
+    checkout_paths: Sequence[str] = ()
+    """The sources of bind mounts that are in the checkout of a CI job."""
+    checkout_files: Sequence[str] = ()
+    """Those of them that are single files."""
+
+
+@dataclass(frozen=True)
+class Proposal:
+    """A change that a user is about to make. Services are given by their names."""
+
+    specs: Mapping[str, ServiceSpec] = field(default_factory=dict)
+    """The valid specs of the services that are created or updated."""
+    removed: Sequence[str] = ()
+    restarted: Sequence[str] = ()
+    rebalanced: Sequence[str] = ()
+    deployment: Deployment | None = None
+    """Set if `specs` are all services in a stack's files."""
+    volume_commands: Sequence[VolumeCommand] = ()
+    adopted_paths: Mapping[str, Node] = field(default_factory=dict)
+    updated_node: Node | None = None
+    """The node with its new spec."""
+    removed_node: Node | None = None
+    volume_placement: str = ""
+    """The cluster's new default."""
+
+
+class ServiceChange(NamedTuple):
+    old: Service | None
+    new: Service
+
+
+def service_changes(view: View, proposal: Proposal) -> Iterator[ServiceChange]:
+    for name, spec in proposal.specs.items():
+        old = view.service_by_name(name)
+        yield ServiceChange(old, replace(old or Service(), spec=spec))
+
+
+def services_named(view: View, names: Sequence[str]) -> list[Service]:
+    found = (view.service_by_name(name) for name in dict.fromkeys(names))
+    return [service for service in found if service is not None]

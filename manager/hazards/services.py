@@ -1,0 +1,224 @@
+"""Rules for changes that hide the data of a service, or stop its tasks."""
+
+from collections.abc import Iterator, Sequence
+from posixpath import normpath
+
+from core.model import Node, Service, ServiceMode, Task, Volume
+from core.settings.hazards import HazardCode
+from core.settings.paths import SHARED
+from core.settings.volumes import PLACEMENT, Policy
+from core.words import shortened
+from manager.hazards.proposal import Hazard, Proposal, service_changes, services_named
+from manager.queries.bindings import exclusive_volumes, size_of, starts_first, users_of
+from manager.queries.data import DataMount, data_mounts, unbound_data, written_data
+from manager.queries.nodes import hostname_of
+from manager.queries.sidecars import is_sidecar, main_of, members_of
+from manager.queries.tasks import is_running, is_wanted, replaces_tasks, satisfies
+from manager.state.store import View
+from manager.storage.volumes import problems
+
+_LONGEST_LIST = 200
+"""In bytes."""
+
+
+def mount_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield the problems of new mounts, and of those that get more replicas."""
+    for old, new in service_changes(view, proposal):
+        has_same_mounts = old is not None and data_mounts(view, old) == data_mounts(view, new)
+        if old is None or not has_same_mounts or size_of(view, new) > size_of(view, old):
+            yield from (Hazard(HazardCode.SETTINGS, text) for text in problems.of_spec(view, new.spec))
+
+
+def hidden_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard for each mount whose data the service no longer finds at the same path."""
+    for old, new in service_changes(view, proposal):
+        texts = _changed_mounts(view, old, new) if old else _abandoned_volumes(view, new)
+        yield from (Hazard(HazardCode.HIDDEN, text) for text in texts)
+
+
+def _changed_mounts(view: View, old: Service, new: Service) -> Iterator[str]:
+    name = new.spec.name
+    new_mounts = data_mounts(view, new)
+    added_targets = sorted(_targets(new) - _targets(old))
+    for mount in data_mounts(view, old):
+        if not mount.hosts or mount.is_cache:
+            continue
+        kept = [item for item in new_mounts if item.name == mount.name]
+        in_place = next((item for item in kept if item.target == mount.target), None)
+        if not kept:
+            yield _no_longer_mounted(str(mount), name, _hosts(mount))
+        elif in_place is None:
+            yield (
+                f"{name} gets {mount} at {kept[0].target} instead of {mount.target}. If it still uses {mount.target}, "
+                "it starts without its data, and what it writes there is not in this mount"
+            )
+        elif in_place.subpath != mount.subpath:
+            yield f"{name} gets another subpath of {mount} at {mount.target}, and no longer finds its data there"
+        else:
+            for target in added_targets:
+                if target.startswith(f"{mount.target}/"):
+                    yield f"the new mount of {name} at {target} hides what {mount} has at this path"
+
+
+def _abandoned_volumes(view: View, service: Service) -> Iterator[str]:
+    """Describe the volumes of a removed service that a new one of the same name does not mount."""
+    mounted = {mount.name for mount in data_mounts(view, service)}
+    former = [item for item in view.all(Volume) if item.service_name == service.spec.name and item.has_data]
+    if mounted and mounted.isdisjoint(volume.spec.name for volume in former):
+        for volume in former:
+            if not users_of(view, volume.spec.name):
+                yield _no_longer_mounted(f"volume {volume.spec.name}", service.spec.name, volume.hostname)
+
+
+def _no_longer_mounted(data: str, service: str, hosts: str) -> str:
+    return f"{data} is no longer mounted by {service}; its data stays on {hosts}"
+
+
+def fewer_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for old, new in service_changes(view, proposal):
+        if old is None or new.spec.mode is not ServiceMode.REPLICATED:
+            continue
+        size = size_of(view, new)
+        if size >= size_of(view, old):
+            continue
+        if size == 0:
+            yield from _stop(view, old, "is scaled to 0")
+            continue
+        surplus = [task for task in _running(view, old) if task.slot > size]
+        if own := [mount for mount in _served(view, old, surplus) if mount.is_per_slot]:
+            yield Hazard(HazardCode.STOPPED, f"{old.spec.name} is scaled to {size}, and {_stops_serving(own)}")
+        for mount in unbound_data(view, old):
+            if mount.writes and len(mount.hosts) > 1:
+                yield Hazard(
+                    HazardCode.HIDDEN,
+                    f"{mount} has separate data on {_hosts(mount)}. With fewer replicas, {old.spec.name} may no "
+                    "longer serve all of it",
+                )
+
+
+def removals(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    deleted = {command.name for command in proposal.volume_commands}
+    for service in services_named(view, proposal.removed):
+        if deleted.isdisjoint(mount.name for mount in written_data(view, service)):
+            yield from _stop(view, service, "is removed")
+
+
+def _stop(view: View, service: Service, cause: str) -> Iterator[Hazard]:
+    if mounts := _served(view, service, _running(view, service)):
+        yield Hazard(HazardCode.STOPPED, f"{service.spec.name} {cause}, and {_stops_serving(mounts)}")
+
+
+def _stops_serving(mounts: Sequence[DataMount]) -> str:
+    places = shortened(", ".join(f"{mount} on {_hosts(mount)}" for mount in mounts), _LONGEST_LIST)
+    return f"stops serving {places}. The data stays"
+
+
+def excluded_homes(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard if new constraints exclude a node on which the service has data."""
+    for old, new in service_changes(view, proposal):
+        if old is None or old.spec.task.placement == new.spec.task.placement:
+            continue
+        for task in _running(view, old):
+            if node := view.node(task.node_id):
+                yield from unmet_constraints(view, new, task, node)
+
+
+def unmet_constraints(view: View, service: Service, task: Task, node: Node) -> Iterator[Hazard]:
+    """Yield a hazard if the task must leave its data, because `node` does not suit `service`."""
+    if satisfies(node, service.spec.task):
+        return
+    for mount in _served(view, service, [task]):
+        if mount.is_local:
+            yield Hazard(
+                HazardCode.STOPPED,
+                f"{hostname_of(node)} no longer meets the constraints of {service.spec.name}, so its task there "
+                f"stops, but {mount} stays there until you move it",
+            )
+
+
+def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for restarted in _restarted(view, proposal):
+        service = main_of(view, restarted) or restarted
+        tasks = _running(view, service)
+        if len(tasks) != 1 or (starts_first(view, service) and not exclusive_volumes(view, service)):
+            continue
+        if mounts := _served(view, service, tasks):
+            message = f"{service.spec.name} is down while it restarts, because it has only one task on {mounts[0]}"
+            yield Hazard(HazardCode.RESTARTED, message, service=restarted.spec.name)
+
+
+def _restarted(view: View, proposal: Proposal) -> list[Service]:
+    """Return the services whose tasks are replaced.
+
+    The specs of a deployment lack digests and ids, so they cannot be compared. Its client names these services later.
+    """
+    names = list(proposal.restarted)
+    if proposal.deployment is None:
+        for old, new in service_changes(view, proposal):
+            if old is not None and replaces_tasks(old.spec.task, new.spec.task):
+                names.append(new.spec.name)
+    return services_named(view, names)
+
+
+def unnamed_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard for each volume of an image that is deleted with a task that ends."""
+    stopped = [name for name, spec in proposal.specs.items() if spec.replicas == 0]
+    for service in (*_restarted(view, proposal), *services_named(view, [*proposal.removed, *stopped])):
+        tasks = _running(view, service)
+        if not tasks or is_sidecar(service):  # a sidecar may have the volumes of its main task
+            continue
+        name = service.spec.name
+        container = tasks[0].status.container
+        declared = set(map(normpath, container.image_volumes if container else ()))
+        new_targets = _targets(Service(spec=proposal.specs.get(name, service.spec)))
+        for path in sorted(declared - new_targets):
+            yield Hazard(
+                HazardCode.UNNAMED_VOLUME,
+                f"the data of {name} in {path} is lost with each task, because its image declares a volume there "
+                "that has no name: to keep it, mount a named volume at this path",
+            )
+        for path in sorted(declared & (new_targets - _targets(service))):
+            yield Hazard(
+                HazardCode.UNNAMED_VOLUME,
+                f"the new mount of {name} at {path} does not get the present data, which is in a volume without a "
+                "name and ends with its task",
+            )
+
+
+def rebalances(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Say why a rebalance moves no task of a service."""
+    for service in services_named(view, proposal.rebalanced):
+        for mount in (mount for member in members_of(view, service) for mount in unbound_data(view, member)):
+            if mount.is_volume:
+                advice = f"If it is a cache, give it the label {PLACEMENT}={Policy.ANY}"
+            else:
+                advice = f"If each node's own will do, give the service the label {SHARED}={mount.target}"
+            message = f"{service.spec.name} stays where it is: on another node, {mount} would lack its data. {advice}"
+            yield Hazard(HazardCode.LEFT_OVER, message)
+
+
+def _running(view: View, service: Service) -> list[Task]:
+    if service.spec.mode.is_job:
+        return []
+    return [task for task in view.tasks_of_service(service.id) if is_wanted(task) and is_running(view, task)]
+
+
+def _served(view: View, service: Service, tasks: Sequence[Task]) -> list[DataMount]:
+    """Return the data that these tasks of the service and their sidecars write."""
+    found = {}
+    for member in members_of(view, service):
+        for slot in sorted({task.slot or 1 for task in tasks}):
+            found.update({mount.name: mount for mount in written_data(view, member, slot)})
+    return list(found.values())
+
+
+def _targets(service: Service) -> set[str]:
+    container = service.spec.task.container
+    targets = [mount.target for mount in container.mounts]
+    if container.run_options is not None:
+        targets += [text.partition(":")[0] for text in container.run_options.tmpfs]
+    return set(map(normpath, targets))
+
+
+def _hosts(mount: DataMount) -> str:
+    return shortened(", ".join(mount.hosts), _LONGEST_LIST)

@@ -1,0 +1,137 @@
+"""Rules for the settings of volumes, and for the commands about volumes and paths."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from core.model import HostPath, Volume, VolumeAction, VolumeCommand
+from core.settings.hazards import HazardCode
+from core.settings.volumes import Policy, Sharing, settings_of
+from manager.hazards.proposal import Hazard, Proposal, service_changes
+from manager.queries.bindings import default_policy, policy_of, present, size_of, slots_using, users_of
+from manager.queries.mounts import mounted_by
+from manager.queries.nodes import hostname_of
+from manager.state.store import View
+from manager.storage.volumes.advice import time_of
+
+_MAX_SLOTS = 100
+"""The volumes of a service's further slots are not judged."""
+_OTHER_DATA = {
+    VolumeAction.FORGET: "an empty volume",
+    VolumeAction.ADOPT: "the adopted data",
+    VolumeAction.RESTORE: "the restored data",
+}
+
+
+class LabelChange(NamedTuple):
+    volume: Volume
+    labels: Mapping[str, str]
+    """The value of `Volume.labels` after the change."""
+
+
+def label_changes(view: View, proposal: Proposal) -> Iterator[LabelChange]:
+    """Yield the volumes that get other labels, from `volume update` or from the mounts of services."""
+    changed = [*_with_new_mount_labels(view, proposal), *_with_new_own_labels(view, proposal)]
+    return (change for change in changed if change.labels != change.volume.labels)
+
+
+def _with_new_own_labels(view: View, proposal: Proposal) -> Iterator[LabelChange]:
+    for command in proposal.volume_commands:
+        if command.action is VolumeAction.UPDATE and (volume := _volume_of(view, command)):
+            kept = {key: value for key, value in volume.spec.labels.items() if key not in command.removed_labels}
+            yield LabelChange(volume, {**volume.mount_labels, **kept, **command.labels})
+
+
+def _with_new_mount_labels(view: View, proposal: Proposal) -> Iterator[LabelChange]:
+    by_volume: dict[str, dict[str, Mapping[str, str]]] = {}
+    for _, service in service_changes(view, proposal):
+        slots = min(size_of(view, service), _MAX_SLOTS) or 1
+        for slot in range(1, slots + 1):
+            for mounted in mounted_by(service, slot):
+                by_volume.setdefault(mounted.name, {})[service.spec.name] = mounted.labels
+    for name, by_service in by_volume.items():
+        volume = view.named(Volume, name)
+        if volume is None:
+            continue
+        for service, _, mounted in slots_using(view, name):
+            if service.spec.name not in proposal.specs and service.spec.name not in proposal.removed:
+                by_service[service.spec.name] = mounted.labels
+        labels: dict[str, str] = {}
+        for user in sorted(by_service, reverse=True):  # the first service's labels take precedence
+            labels.update(by_service[user])
+        yield LabelChange(volume, replace(volume, mount_labels=labels).labels)
+
+
+def weaker_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for volume, labels in label_changes(view, proposal):
+        old, new = settings_of(volume.labels), settings_of(labels)
+        subject = f"volume {volume.spec.name}"
+        if old.backup and not new.backup:
+            yield Hazard(HazardCode.SETTINGS, f"{subject} gets no more backups")
+        if old.standby and not new.standby:
+            yield Hazard(HazardCode.SETTINGS, f"the standby copy of {subject} is no longer updated")
+        if old.sharing is Sharing.ONE and new.sharing is Sharing.ALL:
+            yield Hazard(HazardCode.SECOND_WRITER, f"{subject} now allows several writers, which damages a database")
+        if policy_of(view, volume.labels).waits and not policy_of(view, labels).waits:
+            yield _may_start_empty(volume)
+
+
+def weaker_default(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    if proposal.volume_placement in (Policy.PREFER, Policy.ANY) and default_policy(view).waits:
+        for volume in view.all(Volume):
+            if volume.has_data and not settings_of(volume.labels).placement:
+                yield _may_start_empty(volume)
+
+
+def _may_start_empty(volume: Volume) -> Hazard:
+    message = f"with this placement, tasks may start on another node without the data of volume {volume.spec.name}"
+    return Hazard(HazardCode.SPLIT, message)
+
+
+def commands(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for command in proposal.volume_commands:
+        volume = _volume_of(view, command)
+        name = volume.spec.name if volume else command.name
+        users = ", ".join(item.spec.name for item in users_of(view, name) if item.spec.name not in proposal.removed)
+        if command.action is VolumeAction.REMOVE and not (users or command.copy_id):
+            yield from _deletion(view, name, volume)
+        if volume is None or not volume.has_data or not users:
+            continue
+        if command.action is VolumeAction.MOVE:
+            yield Hazard(HazardCode.MOVED, f"the tasks of {users} stop while the last changes of {name} are copied")
+        elif _replaces_data(volume, command):
+            yield Hazard(
+                HazardCode.HIDDEN,
+                f"the tasks of {users} restart with {_OTHER_DATA[command.action]}, without the present data of "
+                f"volume {name} on {volume.hostname}",
+            )
+
+
+def _deletion(view: View, name: str, volume: Volume | None) -> Iterator[Hazard]:
+    hosts = ", ".join(sorted(hostname_of(node) for node, _ in present(view, name)))
+    if not hosts:
+        return
+    backup = "No backup of it is known"
+    if volume is not None and volume.backup.data_at:
+        backup = f"Its last backup is of {time_of(volume.backup.data_at)}"
+    yield Hazard(HazardCode.DELETED, f"this deletes the data of volume {name} on {hosts}. {backup}")
+
+
+def _replaces_data(volume: Volume, command: VolumeCommand) -> bool:
+    if command.action is VolumeAction.ADOPT:
+        return bool(command.copy_id) or command.node not in (volume.node_id, volume.hostname)
+    return command.action in _OTHER_DATA and command.new_name in ("", command.name)
+
+
+def _volume_of(view: View, command: VolumeCommand) -> Volume | None:
+    return view.named(Volume, command.name) or view.get(Volume, command.name)
+
+
+def adopted_paths(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for name, node in proposal.adopted_paths.items():
+        path = view.named(HostPath, name)
+        if path is not None and path.is_home and path.node_id != node.id:
+            yield Hazard(
+                HazardCode.HIDDEN,
+                f"tasks get the folder {name} of {hostname_of(node)}. The data on {path.hostname} is not copied",
+            )

@@ -1,0 +1,146 @@
+"""Rules against a second writer on the same data."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from core.docker.images import is_cluster_image
+from core.errors import FailedPrecondition
+from core.model import Service, ServiceMode, ServiceSpec, Volume
+from core.settings.hazards import HazardCode
+from core.settings.labels import IMAGE
+from core.settings.volumes import Sharing, settings_of
+from manager.hazards.proposal import Hazard, Proposal, service_changes
+from manager.hazards.stacks import SHARE_DATA, left_over
+from manager.queries.bindings import size_of, tasks_using, users_of
+from manager.queries.data import DataMount, data_mounts, written_data
+from manager.queries.mounts import mounted_by
+from manager.queries.tasks import is_live
+from manager.state.store import View
+
+
+class _Writer(NamedTuple):
+    spec: ServiceSpec
+    mount: DataMount
+
+    @property
+    def place(self) -> tuple[str, str]:
+        return self.mount.name, self.mount.subpath
+
+
+def second_writers(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard for each service that begins to write where a former or an equal service writes."""
+    leaving = {*left_over(view, proposal), *proposal.removed}
+    proposed: dict[tuple[str, str], list[_Writer]] = {}
+    beginning = []
+    for old, new in service_changes(view, proposal):
+        known = {writer.place for writer in _writers(view, old)} if old else set()
+        for writer in _writers(view, new):
+            proposed.setdefault(writer.place, []).append(writer)
+            if writer.place not in known:
+                beginning.append(writer)
+
+    for writer in beginning:
+        others = [*proposed[writer.place], *_unchanged_writers(view, proposal, writer)]
+        twins = {writer.spec.name}
+        for other in others:
+            if other.spec.name in leaving:
+                yield from _beside_former(proposal, writer, other)
+            elif _is_same_program(writer.spec, other.spec):
+                twins.add(other.spec.name)
+        if len(twins) > 1 and not writer.mount.allows_writers:
+            yield Hazard(
+                HazardCode.SECOND_WRITER,
+                f"{', '.join(sorted(twins))} run the same image and command on {writer.mount}. Two copies of a "
+                "database damage its data: give each its own volume",
+            )
+
+
+def _beside_former(proposal: Proposal, writer: _Writer, former: _Writer) -> Iterator[Hazard]:
+    """Judge a new writer beside a service that has left the stack's files."""
+    name, old_name, mount = writer.spec.name, former.spec.name, writer.mount
+    if old_name in proposal.removed:
+        node_waits = mount.is_volume and mount.has_home and not mount.is_cache
+        if not (node_waits or mount.allows_writers):
+            yield Hazard(
+                HazardCode.SECOND_WRITER,
+                f"{name} may start on {mount} while {old_name} is still stopping. For a database, first run "
+                f"`pyswarm service scale {old_name}=0`",
+            )
+        return
+    message = (
+        f"{name} would write to {mount} while {old_name}, which is not in the files, still does. Two copies of a "
+        f"database damage its data. If you have renamed the service, add --prune, which removes {old_name}"
+    )
+    assert proposal.deployment is not None, "only a deployment leaves services over"
+    is_allowed = proposal.deployment.shares_data or mount.allows_writers
+    refusal = SHARE_DATA if _is_renamed(writer, former) and not is_allowed else ""
+    yield Hazard(HazardCode.SECOND_WRITER, message, refusal, service=name)
+
+
+def _writers(view: View, service: Service) -> list[_Writer]:
+    """Return where the service writes all the time. A path without a home may be a single file, and does not count."""
+    if service.spec.mode.is_job or not size_of(view, service):
+        return []
+    mounts = (mount for mount in data_mounts(view, service) if mount.is_volume or mount.has_home)
+    return [_Writer(service.spec, mount) for mount in mounts if mount.writes]
+
+
+def _unchanged_writers(view: View, proposal: Proposal, writer: _Writer) -> Iterator[_Writer]:
+    """Yield the writers of the same data that get no new spec."""
+    name = writer.mount.name
+    for service in users_of(view, name) if writer.mount.is_volume else view.find(Service, "path", name):
+        if service.spec.name not in proposal.specs:
+            yield from (other for other in _writers(view, service) if other.place == writer.place)
+
+
+def _is_renamed(writer: _Writer, former: _Writer) -> bool:
+    if _is_same_program(writer.spec, former.spec):
+        return True
+    # The name of a built image follows that of its service.
+    are_built = all(is_cluster_image(item.spec.task.container.image) for item in (writer, former))
+    return are_built and writer.mount.target == former.mount.target and _command(writer.spec) == _command(former.spec)
+
+
+def _is_same_program(one: ServiceSpec, other: ServiceSpec) -> bool:
+    return _command(one) == _command(other) and not _image_names(one).isdisjoint(_image_names(other))
+
+
+def _command(spec: ServiceSpec) -> tuple[str, ...]:
+    return spec.task.container.command + spec.task.container.args
+
+
+def _image_names(spec: ServiceSpec) -> set[str]:
+    """Return the image's name in the spec and in the compose file, without registry, path, tag and digest."""
+    images = filter(None, (spec.task.container.image, spec.labels.get(IMAGE)))
+    last_parts = (image.partition("@")[0].rpartition("/")[2] for image in images)
+    return {part.partition(":")[0] for part in last_parts}
+
+
+def check_no_second_writer(view: View, spec: ServiceSpec) -> None:
+    """Raise FailedPrecondition if `stack run` would run the service's own command beside a volume's only writer."""
+    for mounted in mounted_by(Service(spec=spec), 1):
+        volume = view.named(Volume, mounted.name)
+        if mounted.is_read_only or settings_of(volume.labels if volume else mounted.labels).sharing is Sharing.ALL:
+            continue
+        for task, use in tasks_using(view, mounted.name):
+            if is_live(task) and not use.is_read_only:
+                raise FailedPrecondition(
+                    f"{task.service_name} is writing to volume {mounted.name}, which allows one writer: name the "
+                    f"command to run, such as `pyswarm stack run {spec.name} sh`"
+                )
+
+
+def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard if data that had one writer gets several."""
+    for old, new in service_changes(view, proposal):
+        if old is None or new.spec.mode is not ServiceMode.REPLICATED:
+            continue
+        if size_of(view, old) > 1 or size_of(view, new) <= 1:
+            continue
+        for mount in written_data(view, new):
+            if not (mount.is_per_slot or mount.allows_writers):
+                yield Hazard(
+                    HazardCode.SECOND_WRITER,
+                    f"several replicas of {new.spec.name} may write to {mount} at the same time. Two copies of a "
+                    "database damage its data: keep a database at one replica",
+                )

@@ -1,0 +1,104 @@
+"""Finds the mounts of a service that hold data: named volumes, and paths on the nodes."""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from core.model import ContainerSpec, HostPath, Mount, MountType, Service, Volume
+from core.settings.paths import is_data, shared_targets
+from core.settings.socket_mounts import normal_path
+from core.settings.volumes import Policy, Sharing, settings_of
+from manager.queries.bindings import policy_of, present
+from manager.queries.mounts import mounted_by
+from manager.queries.nodes import hostname_of
+from manager.state.store import View
+
+
+class DataMount(NamedTuple):
+    name: str
+    """A volume's name, or an absolute path."""
+    target: str
+    writes: bool
+    hosts: tuple[str, ...]
+    """The nodes that are known to have data in it."""
+    has_home: bool
+    is_local: bool
+    """False if several nodes see the same data, as with NFS."""
+    allows_writers: bool
+    """Whether the user allows several writers."""
+    is_cache: bool = False
+    """Whether the user has declared that tasks may start without the data."""
+    is_per_slot: bool = False
+    subpath: str = ""
+
+    @property
+    def is_volume(self) -> bool:
+        return not self.name.startswith("/")
+
+    def __str__(self) -> str:
+        return f"volume {self.name}" if self.is_volume else f"folder {self.name}"
+
+
+def data_mounts(view: View, service: Service, slot: int = 1) -> list[DataMount]:
+    found = []
+    for mount in service.spec.task.container.mounts:
+        if mount.type is MountType.VOLUME:
+            if volume := _volume(view, service, slot, mount):
+                found.append(volume)
+        elif mount.type is MountType.BIND and not mount.files and is_data(mount.source):
+            found.append(_path(view, service, mount))
+    return found
+
+
+def written_data(view: View, service: Service, slot: int = 1) -> list[DataMount]:
+    """Return the writable mounts that have data, without caches."""
+    return [mount for mount in data_mounts(view, service, slot) if mount.writes and mount.hosts and not mount.is_cache]
+
+
+def unbound_data(view: View, service: Service) -> list[DataMount]:
+    """Return the mounts in which a task finds other data after a move to another node."""
+    local = (mount for mount in data_mounts(view, service) if mount.is_local and not (mount.has_home or mount.is_cache))
+    # A read-only path usually has settings or code, which are the same on each node.
+    return [mount for mount in local if mount.writes or mount.is_volume]
+
+
+def _volume(view: View, service: Service, slot: int, mount: Mount) -> DataMount | None:
+    """Return the mount's volume; None if it has no name, or if its name depends on the node or the task."""
+    found = mounted_by(service, slot, replace(service.spec.task, container=ContainerSpec(mounts=(mount,))))
+    if not found:
+        return None
+    (mounted,) = found
+    volume = view.named(Volume, mounted.name)
+    copies = present(view, mounted.name)
+    hosts = sorted(hostname_of(node) for node, _ in copies)
+    labels = mounted.labels
+    if volume is not None:
+        hosts = [volume.hostname] if volume.has_data and volume.hostname else []
+        labels = {**(labels or volume.mount_labels), **volume.spec.labels}
+    return DataMount(
+        mounted.name,
+        normal_path(mount.target),
+        writes=not mount.read_only,
+        hosts=tuple(hosts),
+        has_home=volume is not None,
+        is_local=mounted.options == "" and not any(local.options for _, local in copies),
+        allows_writers=settings_of(labels).sharing is Sharing.ALL,
+        is_cache=policy_of(view, labels) is Policy.ANY,
+        is_per_slot=mounted.is_per_slot,
+        subpath=mount.volume.subpath if mount.volume else "",
+    )
+
+
+def _path(view: View, service: Service, mount: Mount) -> DataMount:
+    name = normal_path(mount.source)
+    target = normal_path(mount.target)
+    stored = view.named(HostPath, name) or HostPath()
+    is_shared = target in shared_targets(service.spec.labels)
+    return DataMount(
+        name,
+        target,
+        writes=not mount.read_only,
+        hosts=(stored.hostname,) if stored.is_home else (),
+        has_home=stored.is_home,
+        is_local=not (is_shared or stored.state.is_network),
+        allows_writers=is_shared,
+    )

@@ -1,0 +1,43 @@
+"""Asks the managers what a change would do to data. Call this before the change. manager.hazards has the rules."""
+
+from collections.abc import Callable, Sequence
+
+from core.settings.releases import Action
+from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if
+from pyswarm.common import api
+
+HAZARDS = ApiPath[list[api.Hazard]]("/pyswarm/hazards")
+_UNKNOWN_ROUTE = (NOT_FOUND, FORBIDDEN)
+"""The statuses with which daemons up to version 0.4.0 respond to an admin and to a team's user."""
+
+
+def hazards_of(client: Client, proposal: api.Proposal) -> list[api.Hazard]:
+    """Return the hazards of a change; none if the daemon is too old to judge it."""
+    try:
+        return client.post(HAZARDS, proposal)
+    except ApiError as error:
+        if error.status not in _UNKNOWN_ROUTE:
+            raise
+        return []
+
+
+def check_change(client: Client, proposal: api.Proposal, warn: Callable[[str], None]) -> None:
+    """Report the warnings about a change. Raise OperationFailed if the managers refuse it."""
+    report(hazards_of(client, proposal), warn)
+
+
+def report(hazards: Sequence[api.Hazard], warn: Callable[[str], None]) -> None:
+    """Report the warnings, and raise OperationFailed with all refusals."""
+    for hazard in hazards:
+        if not hazard["Refusal"]:
+            warn(f"WARNING: {hazard['Message']}")
+    fail_if([f"{hazard['Message']}. {hazard['Refusal']}" for hazard in hazards if hazard["Refusal"]])
+
+
+def release_proposal(changed: Sequence[api.ReleasedService]) -> api.Proposal:
+    """Return the proposal for the changed services in the dry run of a release."""
+    return {
+        "Services": [item["Spec"] for item in changed if "Spec" in item],
+        "Removed": [item["Name"] for item in changed if item["Action"] == Action.REMOVE],
+    }

@@ -1,0 +1,107 @@
+"""Proposed changes and their hazards. Docker's API does not have them.
+
+Unknown objects and invalid specs are left out of a proposal, so that the change itself reports the mistake. Unknown
+keys are ignored, because a newer client may send more.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import TypeVar
+
+from core.errors import InvalidArgument, NotFound
+from core.model import Config, Node, Secret, Service, ServiceSpec, StoreObject, VolumeAction, VolumeCommand
+from core.model.secrets_and_configs import key_of
+from manager.control.references import users_of, versions_of
+from manager.control.validation import validate_service_spec
+from manager.hazards.proposal import Deployment, Hazard, Proposal
+from manager.state.store import View, lookup
+from pyswarm.common import api
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.node import read_node_spec
+from pyswarm.daemon.wire.releases import read_origin
+from pyswarm.daemon.wire.service import read_service_spec
+from pyswarm.daemon.wire.volumes import read_command
+
+T = TypeVar("T", bound=StoreObject)
+_ACTIONS = {action.name.lower(): action for action in VolumeAction}
+
+
+def read_proposal(view: View, body: object) -> Proposal:
+    fields = Fields(body)
+    updated_node = _find(view, Node, fields.text("UpdatedNode"))
+    if updated_node is not None:
+        updated_node = replace(updated_node, spec=read_node_spec(fields.value("NodeSpec")))
+    homes = {path: _find(view, Node, ref) for path, ref in fields.labels("AdoptedPaths").items()}
+    return Proposal(
+        specs=valid_specs(map(read_service_spec, fields.items("Services"))),
+        removed=_service_names(view, fields.texts("Removed")),
+        restarted=[*_service_names(view, fields.texts("Restarted")), *_users_of_new_data(view, fields)],
+        rebalanced=_service_names(view, fields.texts("Rebalanced")),
+        deployment=_read_deployment(fields.child("Deployment")),
+        volume_commands=[_read_volume_command(item) for item in fields.children("Volumes")],
+        adopted_paths={path: node for path, node in homes.items() if node is not None},
+        updated_node=updated_node,
+        removed_node=_find(view, Node, fields.text("RemovedNode")),
+        volume_placement=fields.text("VolumePlacement"),
+    )
+
+
+def valid_specs(specs: Iterable[ServiceSpec]) -> dict[str, ServiceSpec]:
+    found = {}
+    for spec in specs:
+        with suppress(InvalidArgument):
+            validate_service_spec(spec)
+            found[spec.name] = spec
+    return found
+
+
+def _read_deployment(fields: Fields | None) -> Deployment | None:
+    if fields is None:
+        return None
+    return Deployment(
+        fields.text("Stack"),
+        is_safe=fields.flag("Safe"),
+        shares_data=fields.flag("ShareData"),
+        origin=read_origin(fields.child("Origin")),
+        is_named_by_folder=fields.flag("NamedByFolder"),
+        checkout_paths=fields.texts("CheckoutPaths"),
+        checkout_files=fields.texts("CheckoutFiles"),
+    )
+
+
+def _read_volume_command(fields: Fields) -> VolumeCommand:
+    action = fields.choice("Action", _ACTIONS, VolumeAction.UPDATE)
+    if action is VolumeAction.REMOVE:
+        return VolumeCommand(action, fields.text("Name"))
+    return read_command(action, fields.text("Name"), fields.value("Body"))
+
+
+def _users_of_new_data(view: View, fields: Fields) -> Iterator[str]:
+    secret = _find(view, Secret, fields.text("UpdatedSecret"))
+    config = _find(view, Config, fields.text("UpdatedConfig"))
+    for item in (secret, config):
+        if item is not None:
+            versions = {key_of(version) for version in versions_of(view, item)}
+            yield from (service.spec.name for service in users_of(view, versions))
+
+
+def _service_names(view: View, refs: Iterable[str]) -> list[str]:
+    found = (_find(view, Service, ref) for ref in refs)
+    return [service.spec.name for service in found if service is not None]
+
+
+def _find(view: View, kind: type[T], ref: str) -> T | None:
+    with suppress(NotFound, InvalidArgument):
+        return lookup(view, kind, ref) if ref else None
+    return None
+
+
+def show_hazard(hazard: Hazard) -> api.Hazard:
+    return {
+        "Code": hazard.code,
+        "Message": hazard.message,
+        "Refusal": hazard.refusal,
+        "Service": hazard.service,
+        "Volume": hazard.volume,
+    }

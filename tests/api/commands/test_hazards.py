@@ -1,0 +1,210 @@
+"""What commands say about data before they act, and what they refuse."""
+
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from core.errors import FailedPrecondition
+from core.model import LocalVolume, Release
+from manager.queries.tasks import is_live
+from tests.support.memory.volume_agents import VolumeAgents
+
+SHOP = """
+services:
+  db:
+    image: postgres:16
+    volumes: ["data:/data"]
+    deploy: {replicas: 1, placement: {constraints: [node.role==worker]}}
+volumes: {data: {}, other: {}}
+"""
+RENAMED = SHOP.replace("db:", "pg:").replace("postgres:16", "docker.io/library/postgres:17")
+FLAGS = ("--resolve-image=never", "--detach")
+
+
+@pytest.fixture
+async def agents(cluster):
+    spec = replace(cluster.cluster.spec, volume_placement="pin")
+    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, spec=spec)))
+    agents = VolumeAgents(cluster)
+    await agents.add("w1")
+    return agents
+
+
+@pytest.fixture
+def stack(pyswarm, agents):
+    async def run(verb, text, *flags):
+        return await pyswarm.run("stack", verb, *FLAGS, "-c-", *flags, "shop", stdin=text)
+
+    return run
+
+
+@pytest.fixture
+async def shop(stack, agents):
+    """Run shop_db with its volume on w1, beside the empty node w2."""
+    assert (await stack("deploy", SHOP)).stderr == ""
+    await agents.add("w2")
+    await agents.follow_orders()
+
+
+def names(cluster):
+    return sorted(service.spec.name for service in cluster.services.values())
+
+
+async def test_renamed_database_is_refused_until_the_old_one_is_pruned(stack, shop, cluster, pyswarm):
+    for verb in ("plan", "deploy"):
+        refused = await stack(verb, RENAMED)
+        assert refused.exit == 1
+        assert "WARNING: service shop_db is not in the files" in refused.stderr
+        assert "services.pg: shop_pg would write to volume shop_data while shop_db" in refused.stderr
+        assert "add --prune, which removes shop_db. To deploy anyway, add --share-data" in refused.stderr
+    assert names(cluster) == ["shop_db"]
+
+    pruned = await stack("deploy", RENAMED, "--prune")
+    assert pruned.stderr == "WARNING: shop_db is removed, and stops serving volume shop_data on w1. The data stays\n"
+    assert names(cluster) == ["shop_pg"]
+    assert "shop_pg is removed, and stops" in (await pyswarm("stack", "rollback", "-d", "shop")).stderr
+
+
+async def test_share_data_turns_the_refusal_into_a_warning(stack, shop, cluster):
+    shared = await stack("deploy", RENAMED, "--share-data")
+    assert "WARNING: shop_pg would write to volume shop_data" in shared.stderr
+    assert names(cluster) == ["shop_db", "shop_pg"]
+    again = await stack("plan", RENAMED)
+    assert (again.exit, again.stdout) == (0, "No changes.\n")
+    assert "service shop_db is not in the files" in again.stderr
+
+
+async def test_deployment_warns_of_a_renamed_volume_and_of_the_restart(stack, shop):
+    assert (await stack("deploy", SHOP)).stderr == ""
+    for verb in ("plan", "deploy"):
+        assert (await stack(verb, SHOP.replace("data:/", "other:/"))).stderr.splitlines() == [
+            "WARNING: volume shop_data is no longer mounted by shop_db; its data stays on w1",
+            "WARNING: shop_db is down while it restarts, because it has only one task on volume shop_data",
+        ]
+
+
+@pytest.mark.parametrize(
+    ("line", "warning"),
+    [
+        ("service scale -d shop_db=0", "shop_db is scaled to 0, and stops serving volume shop_data on w1"),
+        ("service scale -d shop_db=2", "several replicas of shop_db may write to volume shop_data"),
+        ("service update -d --force shop_db", "shop_db is down while it restarts"),
+        ("service update -d --constraint-add node.hostname==w2 shop_db", "w1 no longer meets the constraints"),
+        ("service create -d --no-resolve-image --name x --mount src=shop_data,dst=/d postgres", "shop_db, x run the"),
+        ("service rm shop_db", "shop_db is removed, and stops serving volume shop_data on w1"),
+        ("stack rm --volumes shop", "this deletes the data of volume shop_data on w1. No backup of it is known"),
+        ("node update --availability drain w1", "volume shop_data stays on w1, so the tasks of shop_db stop"),
+        ("volume forget shop_data", "the tasks of shop_db restart with an empty volume"),
+        ("volume update shop_data --sharing all", "volume shop_data now allows several writers"),
+    ],
+)
+async def test_command_warns_before_its_change_is_stored(pyswarm, shop, cluster, monkeypatch, line, warning):
+    async def refuse(change):
+        raise FailedPrecondition("the store is closed")
+
+    monkeypatch.setattr(cluster.replicator, "update", refuse)
+    result = await pyswarm.run(*line.split())
+    assert result.stderr.startswith(f"WARNING: {warning}")
+    assert "the store is closed" in result.stderr
+
+
+async def test_only_changes_that_restart_the_database_have_a_warning(pyswarm, shop):
+    assert (await pyswarm("service", "update", "-d", "--label-add", "a=b", "shop_db")).stderr == ""
+    assert (await pyswarm("service", "rollback", "-d", "shop_db")).stderr == ""
+    await pyswarm("secret", "create", "word", "-", stdin="one")
+    await pyswarm("service", "update", "-d", "--secret-add", "word", "shop_db")
+    assert "shop_db is down" in (await pyswarm("secret", "update", "word", "-", stdin="two")).stderr
+    assert "shop_db is down" in (await pyswarm("service", "rollback", "-d", "shop_db")).stderr
+
+
+async def test_docker_s_clients_get_the_warning_in_the_response(session, shop):
+    service = await (await session.get("http://d/services/shop_db")).json()
+    service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Target"] = "/new"
+    path = f"http://d/services/shop_db/update?version={service['Version']['Index']}"
+    (warning,) = (await (await session.post(path, json=service["Spec"])).json())["Warnings"]
+    assert "gets volume shop_data at /new instead of /data" in warning
+
+
+async def test_rebalance_keeps_replicas_with_their_uploads_and_explain_reports_a_split(pyswarm, stack, agents, cluster):
+    def nodes_in_use():
+        return len({task.node_id for task in cluster.tasks.values() if is_live(task)})
+
+    two = SHOP.replace("replicas: 1", "replicas: 2")
+    await stack("deploy", two)
+    await agents.report("w1", volumes=(LocalVolume("shop_data"),))
+    await agents.add("w2")
+    kept = await pyswarm("service", "rebalance", "--all")
+    assert "shop_db stays where it is: on another node, volume shop_data would lack its data" in kept.stderr
+    assert nodes_in_use() == 1
+
+    await stack("deploy", two.replace("data: {}", "data: {labels: {pyswarm.volume.placement: any}}"))
+    assert (await pyswarm("service", "rebalance", "--all")).stderr == ""
+    assert nodes_in_use() == 2
+    assert "is split" not in (await pyswarm.run("explain")).stdout
+    await stack("deploy", two)
+    assert "volume shop_data is split" in (await pyswarm.run("explain")).stdout
+
+
+def git(folder, *arguments):
+    user = ("-c", "user.name=test", "-c", "user.email=test@example.test")
+    subprocess.run(["git", *user, *arguments], cwd=folder, check=True, capture_output=True)
+
+
+def repository(top):
+    """Create a repository with a folder `docker`, and return the flag for its compose file."""
+    (top / "docker").mkdir(parents=True)
+    (top / "docker/compose.yml").write_text(SHOP.replace("postgres", top.name))
+    git(top, "init")
+    git(top, "add", ".")
+    git(top, "commit", "-m", "first")
+    git(top, "commit", "--allow-empty", "-m", "second")
+    return f"-c{top}/docker/compose.yml"
+
+
+async def test_folder_of_another_repository_needs_a_name(pyswarm, agents, cluster, tmp_path):
+    wiki, blog = repository(tmp_path / "wiki"), repository(tmp_path / "blog")
+    await pyswarm("stack", "deploy", *FLAGS, wiki)
+    for verb in ("plan", "deploy"):
+        refused = await pyswarm.run("stack", verb, *FLAGS, blog)
+        assert refused.exit == 1
+        assert "stack docker was deployed from another Git repository" in refused.stderr
+    assert len(list(cluster.store.all(Release))) == 1
+
+    assert "WARNING: stack docker was" in (await pyswarm("stack", "deploy", *FLAGS, blog, "docker")).stderr
+    assert (await pyswarm("stack", "deploy", *FLAGS, blog)).stderr == ""
+    await pyswarm("stack", "rm", "docker")
+    assert "has the data of an earlier stack docker" in (await pyswarm("stack", "deploy", *FLAGS, wiki)).stderr
+
+
+async def test_shallow_clone_is_recognized_by_its_remote(pyswarm, agents, tmp_path):
+    wiki = repository(tmp_path / "wiki")
+    git(tmp_path / "wiki", "remote", "add", "origin", "git@git.test:Team/wiki.git")
+    await pyswarm("stack", "deploy", *FLAGS, wiki)
+    git(tmp_path, "clone", "--depth=1", f"file://{tmp_path}/wiki", "job")
+    for name, code in (("wiki", 0), ("blog", 1)):
+        git(tmp_path / "job", "remote", "set-url", "origin", f"https://ci:token@git.test/team/{name}")
+        result = await pyswarm.run("stack", "deploy", *FLAGS, f"-c{tmp_path}/job/docker/compose.yml")
+        assert (result.exit, bool(result.stderr)) == (code, bool(code))
+
+
+async def test_cluster_with_an_earlier_manager_stores_no_origin(stack, cluster):
+    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, level=6)))
+    await stack("deploy", SHOP)
+    assert [release.options.origin for release in cluster.store.all(Release)] == [None]
+
+
+async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, cluster, tmp_path):
+    (tmp_path / "compose.yml").write_text("services: {db: {image: postgres, volumes: [./data:/data, ./etc:/e:ro]}}")
+    arguments = (*FLAGS, f"-c{tmp_path}/compose.yml", "shop")
+    refused = await pyswarm.run("stack", "deploy", *arguments, environment={"CI": "true"})
+    assert (refused.exit, names(cluster)) == (1, [])
+    assert f"WARNING: shop_db mounts {tmp_path}/etc from the checkout" in refused.stderr
+    assert f"services.db: shop_db mounts {tmp_path}/data from the checkout" in refused.stderr
+    for flags, variables in (
+        (["--project-paths=copy"], {}),
+        (["--project-paths=node"], {}),
+        ([], {"GITHUB_WORKSPACE": "/elsewhere"}),
+    ):
+        planned = await pyswarm.run("stack", "plan", *flags, *arguments, environment={"CI": "true", **variables})
+        assert (planned.exit, "checkout" in planned.stderr) == (2, False)

@@ -78,6 +78,7 @@ class Cause(StrEnum):
     TASK_FAILED = "task-failed"
     CANARY_FAILED = "canary-failed"
     ONE_SHOT_FAILED = "one-shot-failed"
+    BACKUP_FAILED = "backup-failed"
     WRONG_PORT = "wrong-port"
     NOT_READY = "not-ready"
     NO_PROGRESS = "no-progress"

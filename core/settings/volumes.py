@@ -15,7 +15,7 @@ from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.levels import LEVEL_0_3
 from core.model import Mount, TaskSpec
-from core.settings.label_families import Family, setting
+from core.settings.label_families import Family, boolean, setting
 from core.units import parse_duration
 
 if TYPE_CHECKING:
@@ -31,6 +31,7 @@ GROUP = PREFIX + "group"
 BACKUP = PREFIX + "backup"
 BACKUP_MODE = PREFIX + "backup-mode"
 BACKUP_BEFORE = PREFIX + "backup-before"
+BACKUP_ON_MIGRATION = PREFIX + "backup-on-migration"
 STANDBY = PREFIX + "standby"
 MOVE_ON_DRAIN = "pyswarm.move-volumes"
 """If a drained node has this label with the value `true`, all its volumes move to other nodes."""
@@ -259,6 +260,9 @@ class Settings:
         "Whether the containers are paused, stopped or left running while the data is copied.", default="pause")
     backup_before: str = setting(BACKUP_BEFORE, str, "command",
         "A shell command to run in the container before each backup.", default="")
+    backup_on_migration: bool = setting(BACKUP_ON_MIGRATION, boolean, "true|false",
+        "With true, a release that runs a migration first backs up the volume, and fails if the backup fails.",
+        default="false")
     standby: StandbyPlan | None = setting(STANDBY, _standby, "plan",
         "Keep a copy on a second node, and renew it at an interval, like 5m or '5m node=w2', or off.", default=_OFF,
         values="`INTERVAL [node=NODE]`, `off`")

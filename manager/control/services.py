@@ -39,6 +39,7 @@ from manager.routing.route_checks import SpecChange, check_routes, with_route_po
 from manager.routing.router_commands import refuse_router, refuse_router_name
 from manager.state.store import Transaction, View
 from manager.storage.paths.commands import check_limit
+from manager.storage.volumes.checks import check_label_levels
 from manager.teams import policy
 from manager.teams.quota import within_quota
 from manager.workloads.autoscaler.checks import check_autoscale
@@ -205,6 +206,9 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     check_cron(view, spec, current)
     check_engine_needs(view, spec, current)
     check_sidecar(view, spec)
+    for mount in spec.task.container.mounts:
+        if mount.volume is not None:
+            check_label_levels(view, mount.volume.labels)
 
 
 def _at_version(tx: Transaction, service_id: str, version: int) -> Service:

@@ -5,7 +5,14 @@ from collections.abc import Iterator
 from core.model import Release
 from core.settings.releases import ACTIVE, Cause, State
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
-from manager.queries.releases import changed_services, expiry_of, releases_of, services_of
+from manager.queries.releases import (
+    changed_services,
+    expiry_of,
+    pending_backups,
+    releases_of,
+    restore_commands,
+    services_of,
+)
 from manager.state.store import View
 
 
@@ -44,6 +51,8 @@ def _outcome(release: Release, now: int) -> tuple[Severity, str] | None:
     if release.state in ACTIVE:
         changed = ", ".join(member.name for member in changed_services(release))
         age = whole_seconds(now - release.meta.created_at)
+        if volumes := pending_backups(release):
+            changed += f" after the backup of {', '.join(volumes)}"
         return Severity.PROGRESS, f"{name} is still {release.state} after {age}; it changes {changed}"
     if cause is None or release.state == State.SUPERSEDED:
         return None
@@ -51,4 +60,6 @@ def _outcome(release: Release, now: int) -> tuple[Severity, str] | None:
     needs_attention = cause.code != Cause.CANCELLED and now - ended_at < ROLLBACK_WARNING
     ending = f"{name} {'was reverted' if release.state == State.REVERTED else 'has failed'}"
     message = ": ".join(filter(None, (ending, cause.service, cause.message)))
+    if commands := restore_commands(release):
+        message += f"; `{' && '.join(commands)}` restores the data from before it"
     return Severity.WARNING if needs_attention else Severity.NOTE, message

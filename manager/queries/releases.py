@@ -69,6 +69,24 @@ def changed_services(release: Release) -> list[ReleasedService]:
     return [member for member in release.services if member.action not in (Action.KEEP, Action.SKIP)]
 
 
+def pending_backups(release: Release) -> list[str]:
+    """Return the names of the volumes for whose backups a running release waits."""
+    if release.state != State.RUNNING:
+        return []
+    return [backup.volume for backup in release.backups if not backup.snapshot]
+
+
+def restore_commands(release: Release) -> list[str]:
+    """Return the commands that restore the data from before the release. Volumes of one pause share a command."""
+    commands = []
+    covered: set[str] = set()
+    for backup in release.backups:
+        if backup.snapshot and backup.volume not in covered:
+            commands.append(f"pyswarm volume restore {backup.volume} --target {backup.target} --from {backup.snapshot}")
+            covered.update(backup.partners)
+    return commands
+
+
 def changes_specs(release: Release) -> bool:
     return any(member.action != Action.RUN for member in changed_services(release))
 

@@ -18,6 +18,8 @@ from manager.control.local.objects import ObjectCalls
 from manager.control.local.routing import RoutingCalls
 from manager.control.releases import steps, submission
 from manager.state.store import Transaction
+from manager.state.store.level import TooNew
+from manager.state.version_skew import too_new_error
 
 
 class ReleaseCalls(ObjectCalls, RoutingCalls):
@@ -34,7 +36,10 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
             submission.check_rollback_names(tried.release or Release())
             return tried
 
-        result = await self._run_on_copy(check)
+        try:
+            result = await self._run_on_copy(check)
+        except TooNew as error:
+            raise too_new_error(error, self._members(), self._store) from None
         if dry_run:
             return result
         result = await self._store_release(release_id, request)

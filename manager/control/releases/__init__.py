@@ -13,5 +13,8 @@ unless it only scales (`manager/control/superseding.py`). A one-shot service tha
 each run, so that no earlier task counts as its result. `Service.halted` ends its retries. The clean-ups of images and
 of old secret versions keep what `pins` names.
 
+`Release.backups` records which backups a release has requested before its migration, and then their snapshots
+(`backups.py`). No service gets its spec until all are complete.
+
 A stack's ttl is stored in its newest release, which is kept until the stack's volumes are gone (`expiry.py`).
 """

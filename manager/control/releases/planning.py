@@ -13,6 +13,7 @@ from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, Revert, State
 from core.settings.service import settings_of, with_kept_replicas
 from manager.control.networks import with_network_ids
+from manager.control.releases.backups import planned_backups
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
 from manager.control.validation import validate_service_spec
@@ -97,6 +98,7 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
         rollback_to=goal.rollback_to,
         undoes=goal.undoes,
         previous=next((item.number for item in releases if item.state == State.SUCCEEDED), 0),
+        backups=planned_backups(view, changed, wanted.values()),
     )
 
 

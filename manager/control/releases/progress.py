@@ -9,6 +9,7 @@ from core.model.traffic import RoutingStatus
 from core.settings.releases import NO_LIMIT, Cause, Progress, Revert, State
 from core.settings.service import settings_of
 from core.units import format_duration
+from manager.control.releases.backups import is_backing_up
 from manager.control.releases.one_shots import busy_one_shots, is_busy
 from manager.control.services import port_holders
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
@@ -24,6 +25,7 @@ from manager.queries.releases import (
     has_same_settings,
     is_first,
     is_same_spec,
+    pending_backups,
     services_of,
     target_of,
     unpacked,
@@ -98,6 +100,9 @@ class Judge:
             )
         if self._release.state != State.RUNNING:
             return Verdict(Progress.UNTOUCHED)
+        if volumes := pending_backups(self._release):
+            active_until = self._now if is_backing_up(self._view, self._release) else 0
+            return Verdict(Progress.WAITING, [f"the backup of {name}" for name in volumes], active_until=active_until)
         awaits = () if spec is None or self._waits_by_itself(spec) else member.awaits
         unready = [name for name in awaits if self._verdicts[name].progress not in _READY]
         unsent = [name for name in (*member.awaits, *member.after) if self._verdicts[name].waits_for]

@@ -13,6 +13,7 @@ from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Serv
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Action, Cause, Progress, Revert, Spared, State
 from manager.control.kinds import writes_of
+from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
 from manager.control.releases.progress import Judge, Verdict, is_past_timeout, needs_revert, stalled
@@ -26,6 +27,7 @@ from manager.queries.releases import (
     changed_services,
     is_first,
     is_same_spec,
+    pending_backups,
     services_of,
     target_of,
     unpacked,
@@ -51,6 +53,8 @@ def advance(tx: Transaction, stack: str, ids: IdSource, routing: Routing, now: i
         return False
     if release.state == State.WAITING and not busy_one_shots(tx, stack):
         release = tx.change(release, state=State.RUNNING)
+    if pending_backups(release) and _back_up(tx, release, ids, now):
+        return True
     service_ids = [service.id for service in services_of(tx, stack).values()]
     verdicts = Judge(tx, release, routing(service_ids), now).verdicts()
     is_revert = release.state == State.REVERTING
@@ -73,6 +77,17 @@ def advance(tx: Transaction, stack: str, ids: IdSource, routing: Routing, now: i
     else:
         _fail(tx, release, cause)
     return True
+
+
+def _back_up(tx: Transaction, release: Release, ids: IdSource, now: int) -> bool:
+    """Take the next step of the release's backups. Return whether the release has changed."""
+    mark = tx.mark
+    try:
+        advance_backups(tx, release, ids, now)
+    except BackupFailed as error:
+        tx.rollback(mark)
+        _fail(tx, release, ReleaseCause(Cause.BACKUP_FAILED, error.message))
+    return tx.mark > mark
 
 
 def cancel_release(tx: Transaction, stack: str, by: str) -> str:

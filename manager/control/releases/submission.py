@@ -30,6 +30,7 @@ from core.units import format_size
 from manager.control import secrets_and_configs
 from manager.control.networks import create_network
 from manager.control.references import version_with
+from manager.control.releases.backups import advance_backups
 from manager.control.releases.expiry import next_expiry
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
@@ -74,6 +75,8 @@ def check_release(tx: Transaction, release_id: str, request: ReleaseRequest, ids
     result = submit_release(tx, release_id, request, ids, now)
     rotated = [item.name for item in result.objects if item.kind == noun_of(Secret)]
     if result.release is not None and result.outcome == Outcome.CREATED:
+        if result.release.backups:
+            advance_backups(tx, result.release, ids, now)
         try:
             _try_services(tx, result.release, ids, now)
         except InvalidArgument as error:

@@ -15,14 +15,14 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import path_of, require_releases, with_cluster_settings
 from pyswarm.client.deployment.rollback import cancel_release
 from pyswarm.client.formatting import ago
-from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
+from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
 from pyswarm.common import api
 
 _WITH_CAUSES = 5
-"""The causes of failures among this number of the newest releases are listed below the table."""
+"""The backups and causes of failures of this number of the newest releases are listed below the table."""
 _COLUMNS = ("Release", "State", "Created", "By", "Commit", "Restorable", "Message")
 LISTING = Listing(
-    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Cause")},
+    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Backups", "Cause")},
     raw={},
     table="\t".join(f"{{{{.{name}}}}}" for name in _COLUMNS),
     quiet="{{.Release}}",
@@ -43,6 +43,8 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
     for release in found[:_WITH_CAUSES] if LISTING.is_table(template, quiet) else ():
         if "Cause" in release:
             print_text(f"Release {release['Number']}: {cause_of(release['Cause'])}", err=True)
+        for restore in release.get("RestoreCommands", ()):
+            print_text(f"The data from before release {release['Number']}: {restore}", err=True)
     if names := found[0].get("Differs"):
         print_text(f"Changed since release {found[0]['Number']}, without a release: {', '.join(names)}", err=True)
 
@@ -57,6 +59,7 @@ def _row(release: api.Release) -> Row:
         Restorable="yes" if release.get("Restorable") else "",
         Message=message_of(release),
         Changed=",".join(item["Name"] for item in changed_services(release)),
+        Backups=backups_of(release),
         Cause=cause_of(release["Cause"]) if "Cause" in release else "",
     )
 

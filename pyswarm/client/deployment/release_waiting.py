@@ -22,7 +22,7 @@ from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import findings_of, lines_of, problems_in
-from pyswarm.client.texts.releases import cause_of, changed_services, ending, progress_of
+from pyswarm.client.texts.releases import backup_progress, cause_of, changed_services, ending, progress_of
 from pyswarm.common import api
 
 _ENDED_BY_USERS = (Cause.CANCELLED, Cause.SUPERSEDED, Cause.CHANGED)
@@ -96,7 +96,8 @@ class ReleaseWait:
         limit = self._options.timeout if release["Revert"] == Revert.NEVER else 0  # else it is the leader's deadline
         for found in self._polls(release):
             if not is_told:
-                show(self._retried(partial(self._lines, found)))
+                backups = [Line(f"volume {name}", text) for name, text in backup_progress(found).items()]
+                show([*backups, *self._retried(partial(self._lines, found))])
             if "Cause" in found and not is_told:
                 self._reporter.warn("\n".join(self._cause_lines(found)))
                 is_told = True

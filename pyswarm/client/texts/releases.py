@@ -73,6 +73,29 @@ def progress_of(item: api.ReleasedService) -> str:
     return item["Progress"]
 
 
+def backup_progress(release: api.Release) -> dict[str, str]:
+    """Return how far the release has come with each of its backups, by the volume's name."""
+    texts = {}
+    for backup in release.get("Backups", ()):
+        if "Snapshot" in backup:
+            texts[backup["Volume"]] = f"backed up as snapshot {backup['Snapshot']}"
+        elif release["State"] == State.RUNNING:
+            texts[backup["Volume"]] = "backing up"
+    return texts
+
+
+def backups_of(release: api.Release) -> str:
+    """Return the release's complete backups, like `shop_data: 4f2a9c1e`."""
+    backups = release.get("Backups", ())
+    return ", ".join(f"{item['Volume']}: {item['Snapshot']}" for item in backups if "Snapshot" in item)
+
+
+def backup_notes(response: api.ReleaseResult) -> list[str]:
+    """Return a note for each backup that a planned release would make."""
+    backups = response.get("Release", {}).get("Backups", ())
+    return [f"note: volume {item['Volume']} is backed up before the migration" for item in backups]
+
+
 def cause_of(cause: api.ReleaseCause) -> str:
     return ": ".join(filter(None, (cause.get("Service"), cause["Message"])))
 
@@ -91,6 +114,9 @@ def ending(release: api.Release) -> Iterator[str]:
     for item in release["Services"]:
         if reason := item.get("NotReverted"):
             yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
+    if commands := release.get("RestoreCommands"):
+        yield "If the migration has damaged the data, restore its backup. This also undoes all later writes:"
+        yield from (f"    {command}" for command in commands)
     if release["State"] == State.REVERTED:
         verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
         serving = f": release {release['Previous']} serves" if release.get("Previous") else ""
@@ -98,6 +124,9 @@ def ending(release: api.Release) -> Iterator[str]:
         return
     if failure := release.get("RevertCause"):
         yield f"The revert has failed too: {cause_of(failure)}"
+    elif release["Cause"]["Code"] == Cause.BACKUP_FAILED:
+        yield f"{name} failed before it changed any service"
+        return
     existed = any(item["Action"] != Action.CREATE for item in release["Services"])
     yield f"{name} failed. {what_stays(stack, existed)}"
 

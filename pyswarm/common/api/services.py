@@ -233,6 +233,11 @@ class ReleasedService(ReleaseProgress, ReleaseSpecs):
     NotReverted: NotRequired[str]
 
 
+class ReleaseBackup(TypedDict):
+    Volume: str
+    Snapshot: NotRequired[str]
+
+
 class Release(TypedDict):
     """A release. That of a dry run is not stored, and lacks the keys of `Meta`."""
 
@@ -258,6 +263,8 @@ class Release(TypedDict):
     Cause: NotRequired[ReleaseCause]
     RevertCause: NotRequired[ReleaseCause]
     Services: list[ReleasedService]
+    Backups: NotRequired[list[ReleaseBackup]]
+    RestoreCommands: NotRequired[list[str]]
     Restorable: NotRequired[bool]
     Differs: NotRequired[list[str]]
 

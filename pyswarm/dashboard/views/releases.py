@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from core.settings.releases import ACTIVE, State
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
-from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
+from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, link, table
@@ -53,5 +53,6 @@ _COLUMNS: list[Column[api.Release]] = [
     Column("Commit", commit_of, is_minor=True),
     Column("Message", message_of, is_long=True),
     Column("Changed", lambda item: ", ".join(s["Name"] for s in changed_services(item)), is_minor=True, is_long=True),
+    Column("Backups", backups_of, is_minor=True),
     Column("Cause", lambda item: cause_of(item["Cause"]) if "Cause" in item else ""),
 ]

@@ -61,7 +61,7 @@ def _version(item: ServiceSpec | Task) -> int:
     return int(container.env[0].partition("=")[2])
 
 
-def _with_version(spec: ServiceSpec, version: int) -> ServiceSpec:
+def with_version(spec: ServiceSpec, version: int) -> ServiceSpec:
     return replace(spec, task=replace(spec.task, container=replace(spec.task.container, env=(f"VERSION={version}",))))
 
 
@@ -69,10 +69,13 @@ class ReleaseSimulation:
     """With `restless`, each entry of the log is followed by a new leader's controllers, which remember nothing."""
 
     ACTS = (*("deploy",) * 5, "repeat", "roll_back", "cancel", "scale", "update", "change_leader", "fail", "fail")
+    HAS_VOLUMES = False
 
     def __init__(self, seed: int, restless: bool = False) -> None:
         self._rng = Random(seed)
-        self.world = World(self._rng, nodes=3, history=self._rng.choice([0, 1, 5]), agent=_Agent)
+        self.world = World(
+            self._rng, nodes=3, history=self._rng.choice([0, 1, 5]), has_volumes=self.HAS_VOLUMES, agent=_Agent
+        )
         self._cluster, self._failures = self.world.cluster, Failures(self.world)
         self._cluster.write(lambda tx: tx.change(tx.cluster, spec=replace(tx.cluster.spec, release_history=5)))
         self.outcomes: Counter[str] = Counter()
@@ -129,7 +132,7 @@ class ReleaseSimulation:
             server("web", image(), rng.randrange(1, 4), after="migrate", needs="api", update=update()),
             *([server("extra", image(), after="migrate")] if rng.random() < 0.5 else ()),
         ]
-        self._specs = [_with_version(spec, self._last_version) for spec in specs]
+        self._specs = [with_version(spec, self._last_version) for spec in specs]
         self.repeat(is_good)
 
     def repeat(self, is_good: bool = False) -> None:
@@ -152,7 +155,7 @@ class ReleaseSimulation:
 
     def update(self) -> None:
         if api := self._cluster.store.service_by_name("api"):
-            self._cluster.update(api.id, _with_version(api.spec, 0))
+            self._cluster.update(api.id, with_version(api.spec, 0))
 
     def change_leader(self) -> None:
         self.world.change_leader()
@@ -198,7 +201,8 @@ class ReleaseSimulation:
                 self._check_task(item, old)
             elif isinstance(item, Release) and kind is not EventKind.DELETE:
                 self._writes[item.id] += 1
-                assert self._writes[item.id] <= 5, f"release {item.number} is written again and again"
+                most_writes = 7 if item.backups else 5  # the request of the backups, and their result
+                assert self._writes[item.id] <= most_writes, f"release {item.number} is written again and again"
                 if item.state not in ACTIVE and (old is None or old.state in ACTIVE):
                     self._check_end(item)
 

@@ -1,0 +1,159 @@
+"""Backs up volumes before a release with a migration changes its first service.
+
+The release requests each backup as a user would. A request replaces a running backup, so any backup that ends later
+has all data from before the release. No clocks of different nodes are compared.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition, PyswarmError
+from core.ids import IdSource
+from core.levels import LEVEL_0_5
+from core.model import (
+    BackupSnapshot,
+    NodeState,
+    Release,
+    ReleaseBackup,
+    ReleasedService,
+    Service,
+    ServiceSpec,
+    TaskState,
+    Volume,
+    VolumeAction,
+    VolumeCommand,
+)
+from core.settings.releases import Action
+from core.settings.volumes import BACKUP_ON_MIGRATION, BackupMode, settings_of
+from manager.queries.bindings import present, tasks_using
+from manager.queries.mounts import Mounted, mounted_by
+from manager.queries.releases import count_of
+from manager.queries.tasks import is_live
+from manager.state.store import Transaction, View
+from manager.state.store.level import level_of
+from manager.storage.volumes import commands, transfers
+from manager.teams import policy
+
+RESTART_LIMIT = 300 * SECOND
+"""How long (ns) a release waits for the tasks that its backup has stopped. It may be meant to fix these tasks."""
+
+
+class BackupFailed(FailedPrecondition):
+    def __init__(self, view: View, name: str, reason: str) -> None:
+        volume = view.named(Volume, name)
+        if volume is not None and BACKUP_ON_MIGRATION in volume.spec.labels:
+            override = f"run `pyswarm volume update {name} --backup-on-migration false`"
+        else:
+            override = f"set the label {BACKUP_ON_MIGRATION} to false"
+        super().__init__(
+            f"cannot back up volume {name} before the migration: {reason.rstrip('.')}. "
+            f"To deploy without this backup, {override}"
+        )
+
+
+def planned_backups(
+    view: View, changed: Sequence[ReleasedService], specs: Iterable[ServiceSpec]
+) -> tuple[ReleaseBackup, ...]:
+    """Return the backups of a release that changes these services. `specs` has all services of the stack."""
+    if level_of(view) < LEVEL_0_5 or not any(map(_is_migration, changed)):
+        return ()
+    labels: dict[str, dict[str, str]] = {}
+    for spec in specs:
+        for mounted in _volumes_of(spec):
+            labels.setdefault(mounted.name, {}).update(mounted.labels)
+    return tuple(ReleaseBackup(name) for name in sorted(labels) if _needs_backup(view, name, labels[name]))
+
+
+def _is_migration(member: ReleasedService) -> bool:
+    return member.action != Action.REMOVE and (member.is_one_shot or member.had_completed)
+
+
+def _volumes_of(spec: ServiceSpec) -> Iterator[Mounted]:
+    service = Service(spec=spec)
+    of_first_slot = mounted_by(service, 1)
+    yield from of_first_slot
+    if any(mounted.is_per_slot for mounted in of_first_slot):
+        for slot in range(2, count_of(spec) + 1):
+            yield from mounted_by(service, slot)
+
+
+def _needs_backup(view: View, name: str, new_labels: Mapping[str, str]) -> bool:
+    volume = view.named(Volume, name)
+    if volume is None:  # data without a home cannot be backed up, and the request says so
+        return settings_of(new_labels).backup_on_migration and bool(present(view, name))
+    labels = {**volume.mount_labels, **new_labels, **volume.spec.labels}
+    return settings_of(labels).backup_on_migration and volume.has_data and not volume.removed
+
+
+def advance_backups(tx: Transaction, release: Release, ids: IdSource, now: int) -> None:
+    """Request the release's backups, or store their snapshots once all are complete. Raises BackupFailed."""
+    if all(backup.is_requested for backup in release.backups):
+        results = tuple(_with_result(tx, backup, now) for backup in release.backups)
+        if all(backup.snapshot for backup in results):
+            tx.change(release, backups=results)
+    elif not any(_is_briefly_unavailable(tx, backup.volume) for backup in release.backups):
+        tx.change(release, backups=_request(tx, release.backups, ids, now))
+
+
+def is_backing_up(view: View, release: Release) -> bool:
+    volumes = (view.named(Volume, backup.volume) for backup in release.backups if backup.is_requested)
+    return any(volume is not None and volume.backup.run_id for volume in volumes)
+
+
+def _is_briefly_unavailable(view: View, name: str) -> bool:
+    """Return whether the volume is being moved or restored, or its home has yet to connect to a new leader."""
+    volume = view.named(Volume, name)
+    home = view.node(volume.node_id) if volume is not None else None
+    if volume is None or home is None or home.status.state is NodeState.DOWN:
+        return False
+    return home.status.state is not NodeState.READY or transfers.is_busy(volume) or not volume.is_installed
+
+
+def _request(tx: Transaction, planned: Sequence[ReleaseBackup], ids: IdSource, now: int) -> tuple[ReleaseBackup, ...]:
+    """Start the backups. Return them with those of the volumes that are copied in the same pauses."""
+    requested: dict[str, ReleaseBackup] = {}
+    for backup in planned:
+        if backup.volume in requested:
+            continue
+        command = VolumeCommand(VolumeAction.BACKUP, backup.volume)
+        try:
+            policy.check_volume_command(tx, command)
+            commands.apply(tx, command, ids(), now)
+        except PyswarmError as error:
+            raise BackupFailed(tx, backup.volume, error.message) from None
+        for name in (backup.volume, *_volume(tx, backup.volume).backup.partners):
+            requested[name] = ReleaseBackup(name, is_requested=True, earlier_data_at=_volume(tx, name).backup.data_at)
+    return tuple(requested.values())
+
+
+def _with_result(view: View, backup: ReleaseBackup, now: int) -> ReleaseBackup:
+    """Return the backup with its snapshot, or unchanged while the release must wait. Raises BackupFailed."""
+    volume = _volume(view, backup.volume)
+    snapshot = _new_snapshot(volume, backup)
+    if snapshot is None and not volume.backup.run_id:
+        raise BackupFailed(view, backup.volume, volume.backup.error or "the backup has ended without a newer snapshot")
+    if snapshot is None or _is_restarting(view, volume, now):
+        return backup
+    return replace(backup, target=volume.backup.place, snapshot=snapshot.id, partners=snapshot.partners)
+
+
+def _new_snapshot(volume: Volume, backup: ReleaseBackup) -> BackupSnapshot | None:
+    own = [snapshot for snapshot in volume.own_snapshots if snapshot.tag == volume.data_tag]
+    return own[-1] if own and volume.backup.data_at > backup.earlier_data_at else None
+
+
+def _is_restarting(view: View, volume: Volume, now: int) -> bool:
+    """Return whether the backup has stopped tasks that do not run again yet. A migration would fail without them."""
+    if settings_of(volume.labels).backup_mode is not BackupMode.STOP:
+        return False
+    tasks = (task for task, _ in tasks_using(view, volume.spec.name) if is_live(task))
+    is_starting = any(task.status.state < TaskState.RUNNING for task in tasks)
+    return is_starting and now < volume.backup.finished_at + RESTART_LIMIT
+
+
+def _volume(view: View, name: str) -> Volume:
+    volume = view.named(Volume, name)
+    if volume is None:
+        raise BackupFailed(view, name, "it was removed")
+    return volume

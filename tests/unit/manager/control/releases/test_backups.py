@@ -1,0 +1,174 @@
+"""A release backs up labelled volumes before its migration."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_5
+from core.model import BackupSnapshot, NodeState, TaskState, VolumeAction, VolumeJobKind
+from core.settings.labels import STACK
+from core.settings.releases import Cause, State
+from manager.queries.releases import restore_commands
+from manager.state.store.level import TooNew
+from tests.support.memory.releases import migration, release_of, request_for, server, submit
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+
+BACKUP = VolumeJobKind.BACKUP
+YEARLY = "offsite cron=0 0 1 7 *"
+
+
+def data(name="data", **settings):
+    return mount(name, **{"backup": YEARLY, "backup_on_migration": "true", **settings})
+
+
+class Stack(VolumeCluster):
+    """Its first release has succeeded."""
+
+    def __init__(self, *mounts, replicas=1):
+        super().__init__()
+        self.add_target()
+        self.mounts = mounts or [data()]
+        self._replicas = replicas
+        self.send(1, server("old", "old:1"))
+        self.follow()
+        self.end_migration()
+        assert (release_of(self, 1).state, release_of(self, 1).backups) == (State.SUCCEEDED, ())
+
+    def send(self, version, *others, **fields):
+        database = replace(using(*self.mounts, replicas=self._replicas), labels={STACK: "shop"})
+        web = server("web", "web:1", replicas=0, after="migrate")
+        submit(self, request_for(database, web, migration(f"m:{version}"), *others, **fields))
+        self.wait(1)
+
+    def end_migration(self):
+        self.report(self.only_task(self.named("migrate")).id, TaskState.COMPLETE)
+        self.wait(30)
+
+    def end_backup(self, name="data", snapshot="abcd"):
+        volume = self.volume(name)
+        new = BackupSnapshot(snapshot, self.now, tag=volume.data_tag, partners=volume.backup.partners)
+        self.respond(BACKUP, name, is_done=True, data_at=self.now, snapshots=(*volume.snapshots, new))
+        self.wait(1)
+
+    def set_home_state(self, state):
+        home = self.node(self.volume().node_id)
+        self.change_node(home.id, status=replace(home.status, state=state))
+        self.wait(1)
+
+    def version(self):
+        return int(self.named("migrate").spec.task.container.image.removeprefix("m:"))
+
+    def specs(self):
+        return {service.spec.name: service.spec for service in self.store.services()}
+
+
+def test_nothing_changes_until_the_backup_has_ended_also_under_a_new_leader():
+    stack = Stack()
+    before = stack.specs()
+    stack.send(2, server("new", "new:1"), prune=True)
+    jobs = stack.jobs(BACKUP)
+    stack.change_leader()
+    stack.wait(610)  # a running backup counts as progress
+    assert (stack.specs(), stack.jobs(BACKUP)) == (before, jobs)
+    assert stack.volume().backup.is_manual
+    stack.end_backup()
+    assert (stack.version(), set(stack.specs())) == (2, {"db", "web", "migrate", "new"})
+    assert restore_commands(release_of(stack, 2)) == ["pyswarm volume restore data --target offsite --from abcd"]
+
+
+@pytest.mark.parametrize(
+    ("fail", "reason"),
+    [
+        (lambda stack: stack.respond(BACKUP, is_done=True, error="the target is full"), "the target is full"),
+        (lambda stack: stack.set_home_state(NodeState.DOWN), "is down"),
+        (lambda stack: stack.command(VolumeAction.MOVE), "without a newer snapshot"),
+    ],
+)
+def test_failed_backup_fails_the_release_although_an_older_one_exists(fail, reason):
+    stack = Stack()
+    stack.command(VolumeAction.BACKUP)
+    stack.end_backup()
+    before = stack.specs()
+    stack.send(2, prune=True)
+    fail(stack)
+    stack.wait(1)
+    release = release_of(stack, 2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.BACKUP_FAILED)
+    assert reason in release.cause.message
+    assert (stack.specs(), restore_commands(release)) == (before, [])
+
+
+def test_timeout_ends_the_wait_for_a_backup():
+    stack = Stack()
+    stack.send(2, timeout=70 * SECOND)
+    stack.wait(71)
+    stack.end_backup()
+    assert (release_of(stack, 2).cause.code, stack.version()) == (Cause.DEADLINE, 1)
+
+
+def test_release_without_a_migration_and_a_rollback_need_no_backup():
+    stack = Stack()
+    stack.send(1, server("old", "old:2"))
+    submit(stack, request_for(is_rollback=True))
+    assert release_of(stack, 2).backups == release_of(stack, 3).backups == ()
+
+
+@pytest.mark.parametrize(("settings", "reason"), [({"backup": "off"}, "no backups"), ({"backup": "x"}, "not exist")])
+def test_impossible_backup_is_refused_until_the_label_is_false(settings, reason):
+    stack = Stack(data(**settings))
+    with pytest.raises(FailedPrecondition, match=f"{reason}.*backup-on-migration to false"):
+        stack.send(2)
+    stack.mounts = [data(backup_on_migration="false", **settings)]
+    stack.send(2)
+    assert stack.version() == 2
+
+
+def test_label_counts_in_the_release_that_adds_it():
+    stack = Stack(mount(backup=YEARLY))
+    stack.mounts = [data()]
+    stack.send(2)
+    assert (stack.version(), len(stack.jobs(BACKUP))) == (1, 1)
+
+
+def test_backup_waits_for_a_home_that_reconnects_and_for_an_earlier_migration():
+    stack = Stack()
+    stack.set_home_state(NodeState.UNKNOWN)
+    stack.send(2)
+    stack.set_home_state(NodeState.READY)
+    stack.end_backup()
+    stack.follow()
+    stack.send(3)
+    assert stack.jobs(BACKUP) == []
+    stack.end_migration()
+    stack.end_backup(snapshot="ef01")
+    assert (stack.version(), release_of(stack, 3).backups[0].snapshot) == (3, "ef01")
+
+
+def test_migration_waits_for_a_database_that_the_backup_has_stopped():
+    stack = Stack(data(backup_mode="stop"))
+    stack.send(2)
+    stack.respond(BACKUP, is_ready=True)
+    stack.end_backup()
+    assert stack.version() == 1
+    stack.follow()
+    stack.wait(1)
+    assert stack.version() == 2
+
+
+def test_volume_of_each_replica_is_backed_up():
+    stack = Stack(replace(data(), source="data-{{.Task.Slot}}"), replicas=2)
+    stack.send(2)
+    stack.end_backup("data-1")
+    assert stack.version() == 1
+    stack.end_backup("data-2")
+    assert (stack.version(), len(restore_commands(release_of(stack, 2)))) == (2, 2)
+
+
+def test_label_is_refused_while_a_manager_would_ignore_it():
+    stack = Stack(mount())
+    stack.set_cluster(level=LEVEL_0_5 - 1)
+    stack.mounts = [data()]
+    with pytest.raises(TooNew):
+        stack.send(2)

@@ -82,7 +82,11 @@ def _with_remedy_for_router(finding: Finding) -> Finding:
 
 
 def _halted(view: View, service: Service) -> Iterator[Finding]:
-    if not has_completed(view, service) and not any(map(is_live, view.tasks_of_service(service.id))):
+    tasks = list(view.tasks_of_service(service.id))
+    if not tasks:  # as after a restore of the cluster
+        message = f"{service.spec.name} does not run, because it belongs to or depends on a release that was undone"
+        yield Finding(Code.NOT_RESTARTED, Severity.NOTE, message, "the next deployment runs it")
+    elif not has_completed(view, service) and not any(map(is_live, tasks)):
         release = f"release {service.release.number}" if service.release else "its release"
         message = f"{service.spec.name} has not completed, and gets no further task because {release} has ended"
         advice = "it keeps that release's spec; check whether it has left half of its work. The next deployment runs it"

@@ -1,7 +1,7 @@
 """Delays the tasks of a new service until the services in its `depends_on` are in the required states.
 
-The tasks wait while `Service.wait_reason` is set. Once the reason is empty, it is never set again. So restarts, updates
-and scaling do not wait.
+The tasks wait while `Service.wait_reason` is set. Once the reason is empty, only a restore of the cluster sets it
+again. So restarts, updates and scaling do not wait.
 """
 
 from collections.abc import Sequence

@@ -42,6 +42,7 @@ from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.control.nodes import forget_node
+from manager.control.releases.restored import hold_back, one_shots_in
 from manager.control.secrets_and_configs import add_version
 from manager.control.superseding import set_expiry
 from manager.queries.nodes import hostname_of
@@ -144,8 +145,10 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     digests are all in `blobs`.
     """
     cluster = rotate_tokens(_cluster(tx), worker=True, manager=True)
+    one_shots = one_shots_in(tx)
     for task in list(tx.tasks()):
         tx.delete(Task, task.id)
+    hold_back(tx, one_shots)
     for job in [service for service in tx.services() if service.cron is not None]:
         tx.update(restored(job, now))
     for release in tx.all(Release):  # the stack may have been deployed again since the backup

@@ -28,6 +28,10 @@ from pyswarm.common import api
 _HEADER = "X-Pyswarm-Passphrase"
 
 _LONGEST_LIST = 1000
+LOST_TOKENS = (
+    "All users' tokens and invitations are gone, also those of CI: make new ones with `pyswarm user invite` and "
+    "`pyswarm user token`."
+)
 _BYTE_ORDER_MARK = "\ufeff"
 
 passphrase_option = click.option(
@@ -103,7 +107,8 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
             opened.seek(0)
             node_id = client.upload("/pyswarm/restore", opened, query, _headers(_BYTE_ORDER_MARK + passphrase))
     click.echo(f"Swarm restored: current node ({node_id}) is now its only manager.")
-    click.echo("Join tokens from before the restore are no longer valid.\n")
+    click.echo("Join tokens from before the restore are no longer valid.")
+    click.echo(f"{LOST_TOKENS}\n")
     print_how_to_join(client)
     own = _own_images(client)
     if lost := [engine_name(image["Reference"]) for image in own if not image["Holders"] and image["UsedBy"]]:

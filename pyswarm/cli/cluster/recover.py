@@ -13,6 +13,7 @@ from core.levels import LEVEL_0_4
 from core.settings import backup_credentials
 from core.units import format_size
 from core.words import pluralize, shortened
+from pyswarm.cli.cluster.backup import LOST_TOKENS
 from pyswarm.cli.cluster.hosts import log_in, name_of_context, use_host
 from pyswarm.cli.cluster.options import advertise_option, executor_option, listen_option, package_option
 from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon
@@ -137,6 +138,8 @@ def _start(client: Client, request: dict[str, object], yes: bool) -> list[str]:
         raise click.ClickException("nothing was restored. To recover without this question, add --yes")
     node_id = client.post("/pyswarm/recovery", {**request, "Snapshot": plan["Snapshot"]})
     print_text(f"\nThe cluster is restored, and this node ({node_id}) is its only manager.")
+    if not request["Trial"]:
+        print_text(f"Earlier join tokens are no longer valid. {LOST_TOKENS}")
     if client.get("/swarm")["Spec"].get("EncryptionConfig", {}).get("AutoLockManagers"):
         print_unlock_key(client)
     with_backup = (item["Name"] for item in plan["Volumes"] if "At" in item or item["Error"])

@@ -58,6 +58,7 @@ async def test_cluster_is_restored_from_a_backup(pyswarm, node, file, tmp_path):
     restored = await pyswarm("restore", *flags, str(file))
     assert restored.lines[0] == f"Swarm restored: current node ({node.local.node_id}) is now its only manager."
     assert restored.lines[1] == "Join tokens from before the restore are no longer valid."
+    assert restored.lines[2].startswith("All users' tokens and invitations are gone")
     assert f"pyswarm join --token {before.root_ca.worker_token} 10.231.0.1:2377" in restored.lines
     asked = node.asked[-1]
     assert (asked.advertise_addr, asked.listen_addr) == ("eth0", "0.0.0.0:2400")

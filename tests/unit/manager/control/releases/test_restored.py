@@ -1,0 +1,83 @@
+"""Which one-shot services run after `restore` and `recover`, and when."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import DependencyCondition, ServiceDependency
+from core.settings.releases import State
+from manager.diagnosis import status_of
+from manager.queries.finding import Code, Severity
+from manager.server.recovery import with_first_node
+from tests.support.memory.releases import COMPLETED, migration, server
+from tests.unit.manager.control.releases.shop import Shop
+
+HEALTHY_DB = ServiceDependency("db", DependencyCondition.SERVICE_HEALTHY, True)
+KINDS = {"awaited": {}, "job": {"is_job": True}}
+each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
+
+
+def stack(migrate, web, is_job=False, after="migrate"):
+    one_shot = replace(migration(migrate, is_job=is_job), depends_on=(HEALTHY_DB,))
+    return server("db", "slow:10"), one_shot, server("web", web, after=after)
+
+
+def restore(shop, seconds=30):
+    """Restore the cluster on one new node, and return the images that start there, by service."""
+    node = replace(next(iter(shop.store.nodes())), id="new")
+    shop.write(lambda tx: with_first_node(tx, node, shop.now))
+    shop.lead()
+    shop.started.clear()
+    shop.run(seconds)
+    return dict(shop.started)
+
+
+@each_kind
+def test_migration_of_the_serving_release_waits_for_its_database(kind):
+    shop = Shop()
+    shop.deploy(*stack("m:1", "web:1", **kind))
+    assert restore(shop, seconds=8) == {"db": "slow:10", "web": "web:1"}
+    shop.run(10)
+    assert shop.started[2:] == [("migrate", "m:1")]
+
+
+@each_kind
+@pytest.mark.parametrize("is_rollback", [False, True], ids=["reverted", "rolled back"])
+def test_migration_of_an_undone_release_runs_only_with_the_next_deployment(kind, is_rollback):
+    shop = Shop()
+    shop.deploy(*stack("m:1", "web:1", **kind))
+    if is_rollback:
+        shop.deploy(*stack("m:2", "web:2", **kind))
+        assert shop.deploy(is_rollback=True).state == State.SUCCEEDED
+    else:
+        assert shop.deploy(*stack("m:2", "fails:5", **kind)).state == State.REVERTED
+    assert restore(shop) == {"db": "slow:10", "web": "web:1"}
+    (finding,) = status_of(shop.store, shop.named("migrate"), shop.now).findings
+    assert (finding.code, finding.severity) == (Code.NOT_RESTARTED, Severity.NOTE)
+    assert shop.deploy(*stack("m:2", "web:2", **kind)).state == State.SUCCEEDED
+    assert shop.started.count(("migrate", "m:2")) == 1
+
+
+def test_migration_that_a_later_release_has_kept_runs_again():
+    shop = Shop()
+    for migrate, web in (("m:1", "web:1"), ("m:2", "fails:5"), ("m:2", "web:2")):
+        shop.deploy(*stack(migrate, web))
+    assert restore(shop)["migrate"] == "m:2"
+
+
+def test_one_shot_service_does_not_wait_for_ever_for_a_halted_migration():
+    shop = Shop()
+    seed = replace(migration("m:1", "seed"), depends_on=(ServiceDependency("migrate", COMPLETED, True),))
+    shop.deploy(*stack("m:1", "web:1", after="seed"), seed)
+    shop.deploy(*stack("m:2", "fails:5", after="seed"), seed)
+    assert restore(shop).keys() == {"db", "web"}
+    assert status_of(shop.store, shop.named("seed"), shop.now).cause is None
+
+
+def test_release_that_ran_during_the_backup_continues():
+    shop = Shop()
+    shop.deploy(*stack("m:1", "web:1"))
+    shop.send(*stack("m:5", "web:2"))
+    shop.run(2)
+    assert "migrate" not in restore(shop, seconds=8)
+    assert shop.finish(2).state == State.SUCCEEDED

@@ -22,6 +22,47 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class CheckMachineRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MACHINE_ID_FIELD_NUMBER: _builtins.int
+    ADDR_FIELD_NUMBER: _builtins.int
+    IS_CLONE_FIELD_NUMBER: _builtins.int
+    machine_id: _builtins.str
+    addr: _builtins.str
+    is_clone: _builtins.bool
+    """the machine was refused before, and only reports that it still runs"""
+    def __init__(
+        self,
+        *,
+        machine_id: _builtins.str = ...,
+        addr: _builtins.str = ...,
+        is_clone: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "is_clone", b"is_clone", "machine_id", b"machine_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckMachineRequest: _TypeAlias = CheckMachineRequest  # noqa: Y015
+
+@_typing.final
+class CheckMachineResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckMachineResponse: _TypeAlias = CheckMachineResponse  # noqa: Y015
+
+@_typing.final
 class AgentMessage(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -129,6 +170,7 @@ class Register(_message.Message):
     STANDBY_FIELD_NUMBER: _builtins.int
     HAS_TASKS_FIELD_NUMBER: _builtins.int
     ACCEPTS_IMAGES_FIELD_NUMBER: _builtins.int
+    MACHINE_ID_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     """the node's advertised address; empty: the source address of the connection"""
     accepts_streams: _builtins.bool
@@ -145,6 +187,8 @@ class Register(_message.Message):
     """the node probably has its tasks already, and handles `Assignments.running`"""
     accepts_images: _builtins.bool
     """the node handles `DispatcherMessage.images`"""
+    machine_id: _builtins.str
+    """identifies the hardware; empty if unknown"""
     @_builtins.property
     def description(self) -> _model_pb2.NodeDescription: ...
     def __init__(
@@ -158,10 +202,11 @@ class Register(_message.Message):
         standby: _builtins.bool = ...,
         has_tasks: _builtins.bool = ...,
         accepts_images: _builtins.bool = ...,
+        machine_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_images", b"accepts_images", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "standby", b"standby"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_images", b"accepts_images", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "machine_id", b"machine_id", "standby", b"standby"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

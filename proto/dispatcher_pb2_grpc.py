@@ -44,6 +44,11 @@ class DispatcherStub(object):
                 request_serializer=proto_dot_dispatcher__pb2.PublishLogsRequest.SerializeToString,
                 response_deserializer=proto_dot_dispatcher__pb2.PublishLogsResponse.FromString,
                 _registered_method=True)
+        self.CheckMachine = channel.unary_unary(
+                '/pyswarm.v1.Dispatcher/CheckMachine',
+                request_serializer=proto_dot_dispatcher__pb2.CheckMachineRequest.SerializeToString,
+                response_deserializer=proto_dot_dispatcher__pb2.CheckMachineResponse.FromString,
+                _registered_method=True)
 
 
 class DispatcherServicer(object):
@@ -65,6 +70,14 @@ class DispatcherServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CheckMachine(self, request, context):
+        """Asks the leader whether this machine may act as the node. ALREADY_EXISTS if it is a clone, FAILED_PRECONDITION
+        while that is undecided. Session has the same errors.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DispatcherServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -77,6 +90,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.PublishLogs,
                     request_deserializer=proto_dot_dispatcher__pb2.PublishLogsRequest.FromString,
                     response_serializer=proto_dot_dispatcher__pb2.PublishLogsResponse.SerializeToString,
+            ),
+            'CheckMachine': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckMachine,
+                    request_deserializer=proto_dot_dispatcher__pb2.CheckMachineRequest.FromString,
+                    response_serializer=proto_dot_dispatcher__pb2.CheckMachineResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -133,6 +151,33 @@ class Dispatcher(object):
             '/pyswarm.v1.Dispatcher/PublishLogs',
             proto_dot_dispatcher__pb2.PublishLogsRequest.SerializeToString,
             proto_dot_dispatcher__pb2.PublishLogsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckMachine(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Dispatcher/CheckMachine',
+            proto_dot_dispatcher__pb2.CheckMachineRequest.SerializeToString,
+            proto_dot_dispatcher__pb2.CheckMachineResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -38,6 +38,10 @@ class DispatcherStub:
     """
     PublishLogs: _grpc.StreamUnaryMultiCallable[_dispatcher_pb2.PublishLogsRequest, _dispatcher_pb2.PublishLogsResponse]
     """Sends the lines for a LogSubscription. INVALID_ARGUMENT if the session or the subscription is not the node's."""
+    CheckMachine: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.CheckMachineRequest, _dispatcher_pb2.CheckMachineResponse]
+    """Asks the leader whether this machine may act as the node. ALREADY_EXISTS if it is a clone, FAILED_PRECONDITION
+    while that is undecided. Session has the same errors.
+    """
 
 @_typing.type_check_only
 class DispatcherAsyncStub(DispatcherStub):
@@ -49,6 +53,10 @@ class DispatcherAsyncStub(DispatcherStub):
     """
     PublishLogs: _aio.StreamUnaryMultiCallable[_dispatcher_pb2.PublishLogsRequest, _dispatcher_pb2.PublishLogsResponse]  # type: ignore[assignment]
     """Sends the lines for a LogSubscription. INVALID_ARGUMENT if the session or the subscription is not the node's."""
+    CheckMachine: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.CheckMachineRequest, _dispatcher_pb2.CheckMachineResponse]  # type: ignore[assignment]
+    """Asks the leader whether this machine may act as the node. ALREADY_EXISTS if it is a clone, FAILED_PRECONDITION
+    while that is undecided. Session has the same errors.
+    """
 
 class DispatcherServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -69,5 +77,15 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dispatcher_pb2.PublishLogsResponse, _abc.Awaitable[_dispatcher_pb2.PublishLogsResponse]]:
         """Sends the lines for a LogSubscription. INVALID_ARGUMENT if the session or the subscription is not the node's."""
+
+    @_abc_1.abstractmethod
+    def CheckMachine(
+        self,
+        request: _dispatcher_pb2.CheckMachineRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.CheckMachineResponse, _abc.Awaitable[_dispatcher_pb2.CheckMachineResponse]]:
+        """Asks the leader whether this machine may act as the node. ALREADY_EXISTS if it is a clone, FAILED_PRECONDITION
+        while that is undecided. Session has the same errors.
+        """
 
 def add_DispatcherServicer_to_server(servicer: DispatcherServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -355,6 +355,9 @@ class RaftNode:
         while self._received - self._algorithm.taken > _MAX_BACKLOG and self._view.failure is None:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
+    def reaches(self, node_id: str) -> bool:
+        return self._links.reachable(node_id)
+
     def seen_at(self, sender: str, addr: str) -> None:
         """Connect to the member `sender` at `addr`. If this succeeds, the leader writes the address to the log."""
         self._links.seen_at(sender, addr)

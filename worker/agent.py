@@ -86,6 +86,7 @@ class Agent:
         errors: Callable[[], tuple[str, ...]] = tuple,
         reports: Callable[[], tuple[NodeReport, ...]] = tuple,
         version: str = "",
+        machine_id: str = "",
         timeout_factor: int = 1,
         first_standby_check: float = 1.0,
     ) -> None:
@@ -110,6 +111,7 @@ class Agent:
         self._followers += [ImagesFollower(images)] if images is not None else []
         self._accepts_images = images is not None
         self._version = version
+        self._machine_id = machine_id
         self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports)
         self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
@@ -151,6 +153,11 @@ class Agent:
     def removal(self) -> str:
         """The managers' message that this node was removed from the cluster; else empty."""
         return self._keeper.removal
+
+    @property
+    def is_clone(self) -> bool:
+        """Whether the leader has refused this machine, because another one runs the node."""
+        return self._keeper.is_clone
 
     @property
     def managers(self) -> Sequence[str]:
@@ -250,6 +257,7 @@ class Agent:
         return pb.Register(
             description=codec.encode(description),
             addr=self.addr,
+            machine_id=self._machine_id,
             accepts_streams=True,
             accepts_ingress_changes=True,
             accepts_following=True,

@@ -52,6 +52,8 @@ def of_nodes(view: View) -> Iterator[Finding]:
 
 
 def _of_node(view: View, node: Node) -> Iterator[Finding]:
+    if node.clones:
+        yield _cloned(node)
     if node.status.state is not NodeState.READY:
         yield _not_ready(view, node)
         return
@@ -64,6 +66,16 @@ def _of_node(view: View, node: Node) -> Iterator[Finding]:
         code = _CODES.get(report.code, Code.HOST)
         severity = Severity.ERROR if code is Code.DATA_PATH else Severity.WARNING
         yield Finding(code, severity, report.message, _JOURNAL if code is Code.DAEMON else "")
+
+
+def _cloned(node: Node) -> Finding:
+    return Finding(
+        Code.CLONE,
+        Severity.WARNING,
+        f"the node is the machine at {node.status.addr}; a clone of it is refused at {', '.join(node.clones)}",
+        "run `pyswarm leave` on the clone, or switch it off. If the clone has the right data, switch the other machine "
+        "off, and follow `pyswarm info` on the clone",
+    )
 
 
 def _not_ready(view: View, node: Node) -> Finding:

@@ -14,7 +14,7 @@ from identity.model import NodeIdentity
 from manager.dispatcher.feed import Feed
 from manager.dispatcher.leader_term import Feeds, LeaderTerm
 from manager.dispatcher.liveness import CatchUp
-from manager.dispatcher.nodes import is_registered
+from manager.dispatcher.nodes import Machine, is_registered
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.state.replicator import Replicator
@@ -135,13 +135,19 @@ class Dispatcher(Generic[Feeds]):
             raise
 
     async def register(
-        self, identity: NodeIdentity, description: NodeDescription, addr: str, registration: Register
+        self, identity: NodeIdentity, description: NodeDescription, machine: Machine, registration: Register
     ) -> tuple[LeaderTerm[Feeds], AgentSession]:
         """Raises NotLeader, and the errors of LeaderTerm.register."""
         term = self._term
         if term is None:
             raise self._not_leader()
-        return term, await term.register(identity, description, addr, registration)
+        return term, await term.register(identity, description, machine, registration)
+
+    def check_machine(self, node_id: str, machine: Machine) -> None:
+        """Raise NotLeader, or the errors of LeaderTerm.check_machine."""
+        if self._term is None:
+            raise self._not_leader()
+        self._term.check_machine(node_id, machine)
 
     def _not_leader(self) -> NotLeader:
         return NotLeader(self._leadership().leader_addr)

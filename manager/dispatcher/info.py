@@ -62,6 +62,8 @@ def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
         volumes=None,
         tunnel=None,
         unreachable_peers=(),
+        machine_id="",
+        clones=(),
     )
     return pb.SessionInfo(
         node=encode(sent),

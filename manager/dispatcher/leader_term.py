@@ -20,10 +20,11 @@ from core.model import (
 )
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
+from manager.dispatcher.clones import Clones
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.info import cluster_info, cluster_timing, session_info
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
-from manager.dispatcher.nodes import RegistrationLimit
+from manager.dispatcher.nodes import Machine, RegistrationLimit
 from manager.dispatcher.reports import read_report
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.task_feed import TaskFeed
@@ -78,6 +79,7 @@ class LeaderTerm(Generic[Feeds]):
         self.liveness = Liveness(cluster_timing(store, timeout_factor))
         self._cluster = cluster_info(store, members(), self.liveness.timing)
         self._registrations = RegistrationLimit()
+        self._clones = Clones(store, sessions, self.liveness, self._nodes, clock.now())
         self._wake_queue = WakeQueue()
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
         self._timer_errors: asyncio.Queue[Exception] = asyncio.Queue()
@@ -116,21 +118,28 @@ class LeaderTerm(Generic[Feeds]):
 
     # Sessions
 
+    def check_machine(self, node_id: str, machine: Machine) -> None:
+        """Raise the errors of `Clones.check` unless the machine may act as the node."""
+        self._clones.check(node_id, machine, self._clock.now())
+
     async def register(
-        self, identity: NodeIdentity, description: NodeDescription, addr: str, registration: pb.Register
+        self, identity: NodeIdentity, description: NodeDescription, machine: Machine, registration: pb.Register
     ) -> AgentSession:
-        """Open a session, and close the node's previous session. `description` and `addr` are checked already.
+        """Open a session, and close the node's previous session. `description` is checked already.
 
         Raises Unavailable if the node registers too often, and NotFound or Removed if the node is not in the cluster.
-        Also raises the errors of `Replicator.update`.
+        Also raises the errors of `check_machine` and `Replicator.update`.
         """
         node_id = identity.node_id
+        self.check_machine(node_id, machine)  # first: a clone's calls must not count as those of the node
         now = self._clock.now()
         if not self._registrations.admit(node_id, now):
             raise Unavailable(f"node {node_id} opens too many sessions: try again in a few seconds")
         self.liveness.registering(node_id, now)
         size = OBJECT_SIZE + encode(description).ByteSize()
-        decide = partial(nodes.register, node_id=node_id, description=description, addr=addr)
+        decide = partial(
+            nodes.register, node_id=node_id, description=description, addr=machine.addr, machine_id=machine.id
+        )
         try:
             await self._writes.submit(decide, size, urgent=True)
         except BaseException as error:
@@ -147,6 +156,7 @@ class LeaderTerm(Generic[Feeds]):
         if node is None:
             raise Removed(node_id)
         session = AgentSession(self._ids(), node_id, identity.role, self._number, self.feeds, self._wake_queue)
+        session.machine = machine
         session.accepts_streams = registration.accepts_streams
         session.accepts_following = registration.accepts_following
         self._close(node_id, Unavailable(f"node {node_id} has opened another session"))
@@ -157,7 +167,7 @@ class LeaderTerm(Generic[Feeds]):
         if self.liveness.is_suspect(node_id):
             self.liveness.reconnected(node_id)
             self._on_suspicion()
-        log.info("node registered", node=node_id, hostname=description.hostname, addr=addr)
+        log.info("node registered", node=node_id, hostname=description.hostname, addr=machine.addr)
         return session
 
     def session_ended(self, session: AgentSession) -> None:
@@ -177,7 +187,8 @@ class LeaderTerm(Generic[Feeds]):
         """Raises InvalidArgument and PermissionDenied."""
         if session.closed:
             return
-        self.liveness.heartbeat(session.node_id, self._clock.now())
+        session.last_message_at = self._clock.now()
+        self.liveness.heartbeat(session.node_id, session.last_message_at)
         match message.WhichOneof("body"):
             case "status":
                 statuses = read_report(message.status, session.node_id, self._store)
@@ -263,9 +274,10 @@ class LeaderTerm(Generic[Feeds]):
             asyncio.get_running_loop().call_later(_ROLE_LIMIT, session.close, error)
 
     async def _refresh_periodically(self) -> None:
-        """The store has no event for a change of the Raft members, so check them periodically."""
+        """Check the Raft members and the clones periodically, because their changes cause no event of the store."""
         while True:
             self._refresh_cluster()
+            self._clones.store(self._clock.now())
             await asyncio.sleep(self._cluster.heartbeat_period / SECOND)
 
     def _refresh_cluster(self) -> None:

@@ -4,14 +4,17 @@ import ipaddress
 import re
 from collections.abc import Callable
 from dataclasses import replace
+from typing import NamedTuple
 from urllib.parse import unquote
 
 from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
+from core.levels import LEVEL_0_5
 from core.model import Node, NodeDescription, NodeState, NodeStatus
 from core.text import has_control_characters
 from manager.state.store import Transaction
+from manager.state.store.level import level_of
 from proto import dispatcher_pb2 as pb
 
 MAX_DESCRIPTION = 64 << 10
@@ -26,8 +29,34 @@ _HOST_NAME = re.compile(
 )
 
 
-def read_register(message: pb.Register, peer: str) -> tuple[NodeDescription, str]:
-    """Return the node's description and address. `peer` is an address in gRPC's format. Raises InvalidArgument."""
+class Machine(NamedTuple):
+    """The machine from which a node calls."""
+
+    id: str = ""
+    """Empty before version 0.5.0, and if nothing is known about the hardware."""
+    addr: str = ""
+    """The advertised address."""
+    source: str = ""
+    """The source address of the connection. It is only shown, because NAT can change it at any time."""
+    is_clone: bool = False
+    """Whether the machine says that a leader has refused it."""
+
+    def is_same(self, other: "Machine") -> bool:
+        if self.id and other.id:
+            return self.id == other.id
+        return self.addr == other.addr
+
+
+def read_machine(message: pb.Register | pb.CheckMachineRequest, peer: str, is_clone: bool = False) -> Machine:
+    """Return the calling machine. `peer` is an address in gRPC's format. Raises InvalidArgument."""
+    if len(message.machine_id) > DIGEST:
+        raise InvalidArgument(f"a machine's id has at most {DIGEST} characters")
+    source = host_of(peer)
+    return Machine(message.machine_id, _checked_address(message.addr or source), source, is_clone)
+
+
+def read_register(message: pb.Register, peer: str) -> tuple[NodeDescription, Machine]:
+    """Return the node's description and machine. `peer` is an address in gRPC's format. Raises InvalidArgument."""
     if message.description.ByteSize() > MAX_DESCRIPTION:
         raise InvalidArgument(f"the node's description is larger than {MAX_DESCRIPTION >> 10} KiB: shorten its labels")
     description = decode(NodeDescription, message.description)
@@ -40,7 +69,7 @@ def read_register(message: pb.Register, peer: str) -> tuple[NodeDescription, str
             raise InvalidArgument(f"the host's subnet {subnet!r} is invalid: update pyswarm on the node") from error
     if len(description.engine_error) > MAX_TEXT:
         description = replace(description, engine_error=description.engine_error[:MAX_TEXT])
-    return description, _checked_address(message.addr or host_of(peer))
+    return description, read_machine(message, peer)
 
 
 def host_of(peer: str) -> str:
@@ -48,7 +77,7 @@ def host_of(peer: str) -> str:
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
-def register(tx: Transaction, node_id: str, description: NodeDescription, addr: str) -> None:
+def register(tx: Transaction, node_id: str, description: NodeDescription, addr: str, machine_id: str = "") -> None:
     """Store the node's description and address. The node is down if its engine does not work.
 
     Raises NotFound if the node was removed.
@@ -58,6 +87,8 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
     state = NodeState.DOWN if description.engine_error else NodeState.READY
     registered = replace(node, status=NodeStatus(state, description.engine_error, addr), description=description)
+    if level_of(tx) >= LEVEL_0_5:
+        registered = replace(registered, machine_id=machine_id)
     if node.description is None:
         registered = _with_former_labels(tx, registered, description.hostname)
     if node.status.state is NodeState.DOWN and node.volumes is not None:

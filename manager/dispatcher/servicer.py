@@ -11,7 +11,7 @@ from core.transport.batching import unbatch
 from identity.access import Context, peer_identity
 from manager.dispatcher.dispatcher import Dispatcher
 from manager.dispatcher.leader_term import LeaderTerm
-from manager.dispatcher.nodes import read_register
+from manager.dispatcher.nodes import read_machine, read_register
 from manager.dispatcher.session import AgentSession
 from manager.streams.logbroker import LogBroker
 from proto import dispatcher_pb2 as pb
@@ -35,13 +35,13 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         requests = aiter(request_iterator)
         first = await _first(requests)
         identity = peer_identity(context)
-        description, addr = read_register(first, context.peer())
+        description, machine = read_register(first, context.peer())
         second: asyncio.Future[pb.AgentMessage | None] | None = None
         try:
             if first.standby:
                 second = asyncio.ensure_future(anext(requests, None))
-                await self._dispatcher.stand_by(identity.node_id, description, addr, second)
-            term, session = await self._dispatcher.register(identity, description, addr, first)
+                await self._dispatcher.stand_by(identity.node_id, description, machine.addr, second)
+            term, session = await self._dispatcher.register(identity, description, machine, first)
         except BaseException:
             if second is not None:
                 second.cancel()
@@ -59,6 +59,12 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
             reader.cancel()
             term.session_ended(session)
             self._logs.session_closed(session)
+
+    async def CheckMachine(self, request: pb.CheckMachineRequest, context: Context) -> pb.CheckMachineResponse:
+        """Respond without an error if the calling machine may act as its node."""
+        machine = read_machine(request, context.peer(), request.is_clone)
+        self._dispatcher.check_machine(peer_identity(context).node_id, machine)
+        return pb.CheckMachineResponse()
 
     async def PublishLogs(
         self, request_iterator: AsyncIterator[pb.PublishLogsRequest], context: Context

@@ -9,6 +9,7 @@ from core.model import Role
 from core.transport.batching import batch
 from manager.dispatcher.feed import Feed
 from manager.dispatcher.inbox import StatusInbox
+from manager.dispatcher.nodes import Machine
 from manager.dispatcher.wake_queue import WakeQueue
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
@@ -27,6 +28,10 @@ class AgentSession:
         self.node_id = node_id
         self.role = role
         """The role in the certificate with which the session was opened."""
+        self.machine = Machine()
+        self.last_message_at = 0
+        self.other_machines: dict[str, int] = {}
+        """When (ns) other machines have first called as this node during the session, by their ids or addresses."""
         self._term = term
         self.inbox = StatusInbox()
         self._feeds = feeds

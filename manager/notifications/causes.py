@@ -1,5 +1,6 @@
 """Groups findings by their cause, so that one cause gives one message."""
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -17,6 +18,7 @@ from manager.state.store import View
 _URGENT_WARNINGS = (
     Code.BACKUP,
     Code.CERTIFICATE,
+    Code.CLONE,
     Code.CRON,
     Code.DISK,
     Code.FAILING_REQUESTS,
@@ -25,7 +27,7 @@ _URGENT_WARNINGS = (
     Code.ROLLED_BACK,
     Code.VOLUME,
 )
-_REPORTED_SEPARATELY = (Code.DISK, Code.CERTIFICATE, Code.BACKUP)
+_REPORTED_SEPARATELY = (Code.DISK, Code.CERTIFICATE, Code.BACKUP, Code.CLONE)
 """Other problems of the same subject must not hide these."""
 _EFFECTS_OF_A_LOST_NODE = (Code.NODE, Code.PLACEMENT, Code.VOLUME, Code.NO_SERVERS, Code.IMAGE, Code.ROUTER, Code.CRON)
 _UNTIL_REPLACED = (Code.RELEASE, Code.ROLLED_BACK)
@@ -73,6 +75,7 @@ def problems_in(view: View, findings: Iterable[Finding], now: int) -> Problems:
     unresolved: set[str] = set()
     urgent_owners: set[Subject] = set()
     urgent_first = sorted(findings, key=_is_urgent, reverse=True)
+    urgent_counts = Counter(_owner(finding) for finding in urgent_first if _is_urgent(finding))
     for finding in urgent_first:
         if not finding.is_problem:
             if finding.code in _UNTIL_REPLACED:
@@ -85,7 +88,8 @@ def problems_in(view: View, findings: Iterable[Finding], now: int) -> Problems:
             urgent_owners.add(own.owner)
         elif not is_urgent and own.owner in urgent_owners:
             continue
-        origin = _lost_node(view, down, own.owner, finding) or _failed_release(view, own.owner, finding, now)
+        lost_node = _lost_node(view, down, own.owner, finding, is_only_problem=urgent_counts[own.owner] == 1)
+        origin = lost_node or _failed_release(view, own.owner, finding, now)
         cause = own if origin is None else _Cause(origin)
         problem = found.setdefault(cause.key, Problem(cause.title))
         problem.findings.append(finding)
@@ -128,11 +132,15 @@ def _own_cause(finding: Finding, is_urgent: bool) -> _Cause:
     return _Cause(_owner(finding), finding.code)
 
 
-def _lost_node(view: View, down: Mapping[str, Node], owner: Subject, finding: Finding) -> Subject | None:
+def _lost_node(
+    view: View, down: Mapping[str, Node], owner: Subject, finding: Finding, is_only_problem: bool
+) -> Subject | None:
     """Return the node whose loss is the cause of a finding about something else."""
     places: Iterable[str] = ()
     if owner.kind is SubjectKind.VOLUME and (volume := view.get(Volume, owner.id)):
-        places = (volume.node_id, volume.standby.place)
+        # The standby node explains a failed standby copy, but no other problem, such as a failed backup.
+        is_about_standby = is_only_problem and bool(volume.standby.error)
+        places = (volume.node_id, volume.standby.place) if is_about_standby else (volume.node_id,)
     elif owner.kind is SubjectKind.PATH and (path := view.get(HostPath, owner.id)):
         places = (path.node_id,)
     elif owner.kind is SubjectKind.IMAGE:

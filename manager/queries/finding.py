@@ -68,6 +68,8 @@ class Code(StrEnum):
     """A DNS name belongs to several services or containers."""
     NODE = "node"
     """A node is down or not ready."""
+    CLONE = "clone"
+    """A second machine has a copy of a node's disk, and is kept out of the cluster."""
     HOST = "host"
     """A setting of a node's host may disturb networks."""
     DAEMON = "daemon"

@@ -136,6 +136,7 @@ async def _serve(config: DaemonConfig) -> None:
         parts = {
             "the server of the tasks' sockets": lambda: _serve_tasks(state.sockets, server, discovery, node, resuming),
             "the check of the node's address": node.follow_address,
+            "the check for a clone": node.stop_if_cloned,
             "the gateway": lambda: _run_gateway(node, config),
             "the loading of modules": lambda: load_remaining_modules(_LOAD_DELAY, config.executor),
         }

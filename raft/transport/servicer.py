@@ -8,7 +8,7 @@ import grpc
 from google.protobuf.message import DecodeError
 from google.protobuf.message import Message as Wire
 
-from core.errors import FailedPrecondition, InvalidArgument, PermissionDenied, PyswarmError
+from core.errors import FailedPrecondition, InvalidArgument, PermissionDenied, PyswarmError, Unavailable
 from core.model import Role
 from core.transport.rpc import abort
 from identity.access import Context, peer_identity
@@ -47,6 +47,10 @@ class Host(Protocol):
         """Handle a message of `size` bytes, and wait until the next message may be read."""
         ...
 
+    def reaches(self, node_id: str) -> bool:
+        """Return whether this member's own stream to that member is open."""
+        ...
+
     def seen_at(self, sender: str, addr: str) -> None:
         """Handle the connection of a member that states `addr` as its address."""
         ...
@@ -58,8 +62,9 @@ class Host(Protocol):
 class _Stream:
     """A member's open stream, with the responses to send."""
 
-    def __init__(self, incarnation: int) -> None:
-        self.incarnation = incarnation
+    def __init__(self, hello: pb.RaftMessage.Hello) -> None:
+        self.incarnation = hello.incarnation
+        self.addr = hello.addr
         self.replies: asyncio.Queue[Message | PyswarmError | None] = asyncio.Queue(_MAX_REPLIES)
 
     def put(self, reply: Message | PyswarmError | None) -> None:
@@ -100,7 +105,7 @@ class Servicer(raft_pb2_grpc.RaftServicer):
             requests = _readable(requests)
             hello = await self._read_hello(sender, requests)
             await context.send_initial_metadata(())
-            async for reply in self._answers(sender, hello.incarnation, requests):
+            async for reply in self._answers(sender, hello, requests):
                 yield codec.encode_message(reply)
         except PyswarmError as error:
             await self._abort(context, error)
@@ -118,6 +123,7 @@ class Servicer(raft_pb2_grpc.RaftServicer):
         try:
             caller = self._caller(context)
             codec.check_addr(request.addr)
+            self._check_no_clone(caller, request.addr)
             await self._host.add_member(caller, request.addr, request.incarnation, request.level)
             peers = self._host.configuration.peers.values()
             return pb.RaftJoinResponse(members=[codec.encode_peer(peer) for peer in peers])
@@ -165,9 +171,22 @@ class Servicer(raft_pb2_grpc.RaftServicer):
         if known is not None and known.incarnation != hello.incarnation:
             raise FailedPrecondition(f"manager {sender} has lost its earlier log; demote and promote it again")
         codec.check_addr(hello.addr)
+        self._check_no_clone(sender, hello.addr)
         self._host.levels.record(sender, hello.level)
         if known is not None:
             self._host.seen_at(sender, hello.addr)
+
+    def _check_no_clone(self, sender: str, addr: str) -> None:
+        """Raise Unavailable if the member still runs at another address. Two copies of a log could vote twice.
+
+        Both directions must be open. A member that has moved can leave its own stream half open, and one with several
+        addresses still answers at the old one.
+        """
+        stream = self._streams.get(sender)
+        runs_elsewhere = stream is not None and stream.addr != addr and self._host.reaches(sender)
+        copies_this_member = sender == self._host.own.node_id and addr != self._host.own.addr
+        if runs_elsewhere or copies_this_member:
+            raise Unavailable(f"manager {sender} still runs at another address than {addr}")
 
     async def _abort(self, context: Context, error: PyswarmError) -> NoReturn:
         if isinstance(error, _Removed):
@@ -178,9 +197,9 @@ class Servicer(raft_pb2_grpc.RaftServicer):
     # -- streams
 
     async def _answers(
-        self, sender: str, incarnation: int, requests: AsyncIterator[pb.RaftMessage]
+        self, sender: str, hello: pb.RaftMessage.Hello, requests: AsyncIterator[pb.RaftMessage]
     ) -> AsyncIterator[Message]:
-        stream = _Stream(incarnation)
+        stream = _Stream(hello)
         previous = self._streams.get(sender)
         if previous is not None:
             previous.put(None)

@@ -7,6 +7,7 @@ from random import Random
 from core.backoff import Backoff
 from core.clock import SECOND
 from core.errors import (
+    AlreadyExists,
     DeadlineExceeded,
     NotLeader,
     PermissionDenied,
@@ -54,6 +55,8 @@ class SessionKeeper:
         self.removal = ""
         """The managers' message that this node was removed; empty if the node was not removed. Only a new session
         clears the message. Errors of other managers do not, because their Raft logs may not contain the removal yet."""
+        self.is_clone = False
+        """Whether the leader has refused this machine, because another one runs the node."""
         self._refusal = ""
         self._redirected = False
         """Whether the last redirection is followed without a pause. A second redirection in a row causes a pause,
@@ -87,7 +90,8 @@ class SessionKeeper:
         reasons = "".join(f"\n  {addr}: {reason}" for addr, reason in sorted(self._failures.items()))
         return (
             f"this node has not reached a leader {since}, so its tasks may be outdated: run `pyswarm node ls` on a "
-            f"manager to see whether it still belongs to the cluster{reasons}"
+            "manager to see whether it still belongs to the cluster. If the only manager has a new address, run "
+            f"`pyswarm join` here with that address{reasons}"
         )
 
     def welcomed(self) -> None:
@@ -105,8 +109,8 @@ class SessionKeeper:
             self._interruption.reschedule(asyncio.get_running_loop().time())
 
     async def run(self) -> None:
-        """Open one session after another until cancelled."""
-        while not is_cancelled():
+        """Open one session after another until cancelled, or until this machine is refused as a clone."""
+        while not is_cancelled() and not self.is_clone:
             self._addr, self._new_leader = self._new_leader or self._managers.next(), ""
             try:
                 async with asyncio.timeout(None) as self._interruption:
@@ -148,6 +152,8 @@ class SessionKeeper:
             self._refusal = _refusal(self._addr, error)
             if isinstance(error, Removed):
                 self.removal = error.message
+            if isinstance(error, AlreadyExists):
+                self.is_clone = True
             duration = now() - started_at
             if self._welcomed:
                 doubled = min(2 * self._backoff_factor, self.timing.max_backoff_factor)

@@ -92,7 +92,10 @@ class NewNode:
         """Run `pyswarm join` with `flags`, unless the host is a node of `client`'s cluster. Wait until it is ready."""
         facts, swarm = self._survey()
         if node := self._own_node(client, swarm, role):
-            self._report(f"is a {role} of this cluster already, so nothing was changed")
+            if role == "worker" and node["Status"]["State"] != "ready" and self._reconnect(client):
+                self._report("is a worker of this cluster already, and has the manager's present address now")
+            else:
+                self._report(f"is a {role} of this cluster already, so nothing was changed")
             self._wait_until_ready(client, node["ID"], role)
             return
         manager = manager_address(client)
@@ -101,6 +104,12 @@ class NewNode:
         token = client.get("/swarm")["JoinTokens"][role.capitalize()]
         self._shell.output(*self._shell.pyswarm("join", "--token", "-", *flags, manager), input=f"{token}\n".encode())
         self._wait_until_ready(client, (self._shell.swarm() or {})["NodeID"], role)
+
+    def _reconnect(self, client: Client) -> bool:
+        """Give a worker the manager's address. Return false if it refuses, as one with a session does."""
+        token = client.get("/swarm")["JoinTokens"]["Worker"]
+        command = self._shell.pyswarm("join", "--token", "-", manager_address(client))
+        return self._shell.run(*command, input=f"{token}\n".encode()).returncode == 0
 
     def let_user_open_socket(self) -> bool:
         """Add the login's user to the socket's group if necessary. Return whether the user can now open the socket."""
@@ -147,6 +156,8 @@ class NewNode:
         if swarm is None:
             return None
         node = unless_not_found(lambda: client.get(path_to("/nodes", swarm["NodeID"]))) if swarm["NodeID"] else None
+        if not swarm["NodeID"] and swarm["Error"]:
+            raise self._refusal(swarm["Error"])
         if node is None:
             raise self._refusal(f"it belongs to another cluster, or was removed from this one. {self._how_to_leave}")
         if node["Spec"]["Role"] != role:

@@ -13,7 +13,8 @@ from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
 from pyswarm.daemon.manager_calls import call_any_manager
 from pyswarm.daemon.node.keychain import load_keychain
-from pyswarm.daemon.node.state import StateDir
+from pyswarm.daemon.node.machine import this_machine
+from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.database import SqliteDatabase
 
@@ -26,7 +27,8 @@ async def report_failed_start(state: StateDir, unlock_key: bytes, reason: str) -
     """Register the node as down because of `reason`. Return whether a manager has stored this."""
     try:
         membership, keychain = state.load(), load_keychain(state.certificates, unlock_key)
-        if membership is None or keychain is None:
+        machine = this_machine(state.machine)
+        if membership is None or keychain is None or machine.is_clone:
             return False
         credentials = keychain.credentials
         description = NodeDescription(
@@ -36,27 +38,29 @@ async def report_failed_start(state: StateDir, unlock_key: bytes, reason: str) -
             trust_root=credentials.trust_root,
             version=PYSWARM_VERSION,
         )
-        managers = [*await _last_managers(state), *membership.managers]
-        await call_any_manager(credentials, managers, lambda channel: _register(channel, description))
+        registration = pb.Register(description=encode(description), machine_id=machine.id)
+        managers = await known_managers(state, membership)
+        await call_any_manager(credentials, managers, lambda channel: _register(channel, registration))
     except Exception as error:  # the cause of the failed start can also break this report
         log.debug("the managers do not know why this node cannot start", reason=str(error))
         return False
     return True
 
 
-async def _last_managers(state: StateDir) -> list[str]:
+async def known_managers(state: StateDir, membership: Membership) -> list[str]:
+    """Return the managers' addresses (host:port) from the disk. Call this while no agent runs."""
     database = SqliteDatabase(state.worker_database)
     try:
-        return list(database.managers())
+        return [*database.managers(), *membership.managers]
     finally:
         await database.close()
 
 
-async def _register(channel: grpc.aio.Channel, description: NodeDescription) -> None:
+async def _register(channel: grpc.aio.Channel, registration: pb.Register) -> None:
     call = DispatcherStub(channel).Session(timeout=_CALL_SECONDS)
     try:
         with suppress(asyncio.InvalidStateError):  # the call has ended; `read` raises the reason
-            await call.write(pb.AgentMessage(register=pb.Register(description=encode(description))))
+            await call.write(pb.AgentMessage(register=registration))
         await call.read()
     finally:
         call.cancel()

@@ -32,9 +32,10 @@ from pyswarm.daemon.node.addresses import (
     without_alias,
 )
 from pyswarm.daemon.node.beside_swarm import with_listen_port
+from pyswarm.daemon.node.clones import CLONE, COPIED_VOLUMES, CloneGuard, MustNotStart
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.failed_start import report_failed_start
-from pyswarm.daemon.node.joining import join_cluster
+from pyswarm.daemon.node.joining import join_cluster, own_manager
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.leaving import last_copies_warning, leave_warning, remaining_copies, take_down, wipe_state
 from pyswarm.daemon.node.member import Member
@@ -72,6 +73,8 @@ _ADDRESS_SECONDS = 5.0
 """Seconds between checks of the machine's addresses. A new address is used after two checks in a row have found it."""
 _CONFIRM_SECONDS = 2.0
 """Seconds until the second check. With the default heartbeat, the node can be down ten seconds after the change."""
+_CLONE_SECONDS = 2.0
+_REJOIN_SECONDS = 30.0
 _STARTING = "the manager is starting; try again in a moment"
 
 _Request = TypeVar("_Request", InitRequest, JoinRequest)
@@ -89,6 +92,7 @@ class LocalNodeApi:
         self._config = config
         self._state = state
         self._member: Member | None = None
+        self._guard = CloneGuard(config, state)
         self._error = ""
         self._pending = False
         self._locked = False
@@ -166,7 +170,8 @@ class LocalNodeApi:
                         bug = None if isinstance(error, PyswarmError | OSError) else error
                         log.error("the node cannot rejoin its cluster yet; retrying", reason=reason, exc_info=bug)
                     self._error = reason
-                is_due = attempt >= _QUIET_ATTEMPTS and reason != reported
+                    is_failure = not isinstance(error, MustNotStart)
+                is_due = is_failure and attempt >= _QUIET_ATTEMPTS and reason != reported
                 if is_due and await report_failed_start(self._state, self._unlock_key, reason):
                     reported = reason
             await asyncio.sleep(_RESUME_RETRY)
@@ -182,6 +187,7 @@ class LocalNodeApi:
                 f"{LEAVE_DELETES}"
             )
         self._locked = False
+        await self._guard.check(membership, keychain.credentials)
         member = Member(self._config, self._state, membership, keychain.credentials, keychain)
         await self._start(member, member.resume())
 
@@ -202,6 +208,19 @@ class LocalNodeApi:
                 log.warning("this node's address has changed", before=str(self._member.address), now=str(now))
                 self._error = f"this node has the new address {now}; it is connecting to the cluster again"
                 await self._stop_member()
+            await self.resume()
+
+    async def stop_if_cloned(self) -> None:
+        """Stop all of the node whenever the leader refuses its session as that of a clone. Run until cancelled."""
+        while True:
+            await asyncio.sleep(_CLONE_SECONDS)
+            async with self._change_lock:
+                if self._member is None or not self._member.is_clone:
+                    continue
+                self._error = CLONE
+                log.error("this node stops", reason=CLONE)
+                await self._stop_member()
+                await self._guard.shut_out()
             await self.resume()
 
     async def _new_address(self) -> HostPort | None:
@@ -232,8 +251,45 @@ class LocalNodeApi:
 
     async def join(self, request: JoinRequest) -> None:
         async with self._change_lock:
-            self._check_in_no_cluster()
-            await self._start_new_member(join_cluster(self._config, self._state, _without_aliases(request)))
+            if not self._may_join_again():
+                self._check_in_no_cluster()
+                await self._start_new_member(join_cluster(self._config, self._state, _without_aliases(request)))
+                return
+            await self._join_again(request)
+        await self._wait_for_session()
+
+    def _may_join_again(self) -> bool:
+        """Return whether this node is a clone, or a worker that reaches no leader."""
+        member = self._member
+        if member is None:
+            return self._guard.is_clone and not self._locked
+        is_refused = bool(member.removal) or member.is_clone
+        return member.identity.role is Role.WORKER and not member.connected and not is_refused
+
+    async def _join_again(self, request: JoinRequest) -> None:
+        """Continue as the same node, with the request's manager. Containers are not affected."""
+        membership = self._state.load()
+        keychain = self._member.keychain if self._member else load_keychain(self._state.certificates, self._unlock_key)
+        if membership is None or keychain is None:
+            raise AlreadyInSwarm
+        manager = await own_manager(request, keychain.credentials)
+        membership = replace(membership, managers=(manager,))
+        try:
+            if self._member is None:  # `resume` starts the Member at its next attempt
+                await self._guard.take_over(membership, keychain.credentials)
+            self._state.save(membership)
+        except OSError as error:
+            raise self._disk_failed(error) from error
+        if self._member is not None:
+            self._member.add_manager(manager)
+
+    async def _wait_for_session(self) -> None:
+        try:
+            async with asyncio.timeout(self._config.timeout_factor * _REJOIN_SECONDS):
+                while not self.connected:  # noqa: ASYNC110  # the Member may not exist yet
+                    await asyncio.sleep(0.1)
+        except TimeoutError:
+            raise Unavailable("this node has saved the address, but has no session yet: see `pyswarm info`") from None
 
     async def restore(self, request: RestoreRequest, backup: AsyncIterable[bytes]) -> str:
         """Restore the cluster from `backup` and return the new node's id.
@@ -289,10 +345,11 @@ class LocalNodeApi:
                 self._member = None
             else:
                 await take_down(self._config, self._state)
+            was_clone = self._guard.is_clone
             wipe_state(self._state)
             self._error, self._locked, self._unlock_key = "", False, b""
             log.info("the node left its cluster")
-            return await remaining_copies(self._config, self._state)
+            return [COPIED_VOLUMES] if was_clone else await remaining_copies(self._config, self._state)
 
     async def stop(self) -> None:
         """Stop the agent and the manager. Containers and published ports are not affected."""
@@ -454,6 +511,7 @@ class LocalNodeApi:
             self._member = None
 
     async def _start(self, member: Member, starting: Awaitable[None]) -> None:
+        self._guard.accept()
         self._member = member
         try:
             await starting

@@ -30,6 +30,7 @@ from pyswarm.daemon.node.execution import Execution, backend_of
 from pyswarm.daemon.node.keychain import Keychain
 from pyswarm.daemon.node.leaving import remove_port_rules, wait_for_removal
 from pyswarm.daemon.node.locking import Locker
+from pyswarm.daemon.node.machine import this_machine
 from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers
 from pyswarm.daemon.node.repairs import HostRepairs
 from pyswarm.daemon.node.role import ManagerRole
@@ -138,6 +139,7 @@ class Member:
             images=self.images,
             proxy=self._execution.proxy,
             version=PYSWARM_VERSION,
+            machine_id=this_machine(self._state.machine).id,
             timeout_factor=self._credentials.timeout_factor,
         )
 
@@ -193,6 +195,10 @@ class Member:
     @property
     def connected(self) -> bool:
         return self._agent.connected
+
+    @property
+    def is_clone(self) -> bool:
+        return self._agent.is_clone
 
     @property
     def early_ends(self) -> Mapping[str, int]:
@@ -260,6 +266,10 @@ class Member:
         """Start the services after a restart of the daemon. The agent starts even if the manager cannot."""
         self._role.certificate_changed()
         await self._run()
+
+    def add_manager(self, addr: str) -> None:
+        """Let the agent also try the manager at `addr` (host:port)."""
+        self._agent.set_managers([addr, *self._agent.managers])
 
     async def wait_for_role(self) -> None:
         """After `resume`, wait until the manager runs or has failed to start. `error` is the reason of a failure."""

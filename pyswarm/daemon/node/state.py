@@ -2,6 +2,7 @@
 
 node.json        the arguments of `init` or `join`
 interfaces.json  the network interface of each IP address
+machine.json     the hardware on which the node has last started, and whether it is a clone
 certificates/    the node's certificate and key, and the cluster's root certificate
 tunnel.key       the private key for encrypted networks
 raft/            a manager's Raft log and snapshots
@@ -52,6 +53,7 @@ _OURS = (
     "first-copy.json*",
     f"{NODE_FILE}.new",
     f"{_INTERFACES_FILE}*",
+    "machine.json*",
     "certificates",
     "tunnel.key*",
     "raft",
@@ -114,6 +116,7 @@ class StateDir:
         make_private_folder(path)
         self.path = path
         self.certificates = path / "certificates"
+        self.machine = path / "machine.json"
         self.tunnel_key = path / "tunnel.key"
         self.raft = path / "raft"
         self.audit = path / "audit"

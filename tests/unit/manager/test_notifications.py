@@ -6,7 +6,17 @@ from functools import partial
 import pytest
 
 from core.clock import SECOND
-from core.model import ContainerSpec, NodeState, Notifier, NotifierSpec, Placement, TaskState, TaskStatus
+from core.model import (
+    ContainerSpec,
+    NodeState,
+    Notifier,
+    NotifierSpec,
+    Placement,
+    TaskState,
+    TaskStatus,
+    VolumeAction,
+    VolumeJobKind,
+)
 from manager.diagnosis import status_of
 from manager.diagnosis.cluster import merged, of_objects
 from manager.notifications.causes import Problem, problems_in
@@ -140,6 +150,29 @@ def test_failed_backup_is_reported_once_although_it_is_retried(cluster):
             cluster.respond(None, is_done=True, error=f"no space at {cluster.now // SECOND}")
         titles += cluster.watch(10)
     assert titles == ["Problem: volume data"]
+
+
+@pytest.mark.parametrize("every", ["1m", "24h"], ids=["standby copy fails", "standby copy is not due"])
+def test_failed_backup_is_reported_while_the_standby_node_is_down(cluster, every):
+    cluster.add_target()
+    cluster.deploy(using(mount(backup="offsite", standby=f"{every} node=b"), placement=Placement(("node.id==a",))))
+    cluster.respond(VolumeJobKind.RECEIVE, is_ready=True)
+    while cluster.jobs():
+        cluster.respond(None)
+    assert cluster.volume().standby.place == "b"
+    cluster.set_state("b", NodeState.DOWN)
+    assert cluster.watch(300) == ["Problem: node b"]
+    cluster.command(VolumeAction.BACKUP)
+    cluster.respond(VolumeJobKind.BACKUP, is_done=True, error="no space")
+    assert cluster.watch(60) == ["Problem: volume data"]
+    assert "no space" in cluster.received[-1].body
+
+
+def test_clone_gets_its_own_message(cluster):
+    cluster.set_state("a", NodeState.DOWN)
+    cluster.watch(30)
+    cluster.change_node("a", clones=("192.0.2.2",))
+    assert cluster.watch(30) == ["Problem: node a (clone)"]
 
 
 def test_expired_certificate_gets_a_second_message_and_an_integer_stage(cluster):

@@ -4,6 +4,7 @@ Ids in test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from core.errors import (
     FailedPrecondition,
     NotLeader,
     PermissionDenied,
+    Unavailable,
     UnknownOutcome,
 )
 from raft import Timing, wipe
@@ -70,6 +72,26 @@ async def test_RFT_02_new_address_is_recorded_after_failed_attempts(
         await follower.start(keep_addr=False)
         await until(lambda: follower.addr in {m.addr for m in leader.raft.members()})
         assert not refusals
+
+
+async def test_copy_of_a_member_gets_its_place_only_after_the_member_has_stopped(tmp_path: Path) -> None:
+    async with cluster(tmp_path, 3) as group:
+        leader = await group.leader()
+        follower = next(manager for manager in group.managers if manager is not leader)
+        await commit(group, b"before")
+        await wait_until_applied(group.managers, b"before")
+        copy = Manager(group.authority, tmp_path, replace(STEADY, catch_up=SECOND))
+        copy.credentials = follower.credentials
+        shutil.copytree(follower.folder, copy.folder)
+        await copy.start()
+        try:
+            with pytest.raises(Unavailable, match="still runs at another address"):
+                await copy.raft.join(leader.addr)
+            assert follower.addr in {member.addr for member in leader.raft.members()}
+            await follower.stop()
+            await until(lambda: copy.addr in {member.addr for member in leader.raft.members()})
+        finally:
+            await copy.stop()
 
 
 async def test_RFT_02_unreachable_advertised_address_is_refused(tmp_path: Path) -> None:

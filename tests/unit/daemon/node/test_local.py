@@ -36,6 +36,7 @@ class FakeMember:
         self.warnings: tuple[str, ...] = ()
         self.join_progress = ""
         self.connected = True
+        self.is_clone = False
         self.data_path = None
         self.manager = SimpleNamespace(members=range(managers), control="control") if managers else None
         self.calls: list[str] = []
@@ -217,7 +218,7 @@ async def test_restarted_daemon_rejoins_its_cluster(world: World) -> None:
     assert world.member.calls == ["resume"]
     assert world.node.status().state == "active"
     await world.node.stop()
-    assert world.remaining_files() == {NODE_FILE, "certificates"}
+    assert world.remaining_files() == {NODE_FILE, "certificates", "machine.json"}
 
 
 async def test_failed_resume_is_reported_and_retried(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

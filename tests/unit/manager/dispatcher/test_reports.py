@@ -146,7 +146,7 @@ def test_newest_status_is_written_and_a_failed_write_is_not_acknowledged() -> No
 )
 def test_default_node_address_is_the_peer_address(peer: str, host: str) -> None:
     assert host_of(peer) == host
-    assert read_register(pb.Register(), peer)[1] == host
+    assert read_register(pb.Register(), peer)[1].addr == host
 
 
 def test_too_large_description_is_refused() -> None:

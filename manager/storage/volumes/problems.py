@@ -163,8 +163,8 @@ def _split_volumes(view: View, service: Service, tasks: Iterable[Task]) -> Itera
         if mount.is_volume and mount.writes and not mount.is_per_slot:
             yield Problem(
                 f"{mount} is split: the replicas of {service.spec.name} run on {len(node_ids)} nodes, and each node "
-                f"has its own data. To keep them on one node, give the volume the label {SHARING}=all; if it is a "
-                f"cache, {PLACEMENT}={Policy.ANY}"
+                f"has its own data. To keep them together, copy the files to one node, and give the volume the label "
+                f"{SHARING}=all. If it is a cache, give it {PLACEMENT}={Policy.ANY}"
             )
 
 

@@ -14,6 +14,7 @@ from tests.support.commands.docker_cli import Result
 def pyswarm(arguments: str, stdin: str = "") -> Result:
     out, err = io.TextIOWrapper(io.BytesIO(), "utf-8"), io.StringIO()
     with pytest.MonkeyPatch.context() as patch, redirect_stdout(out), redirect_stderr(err):
+        patch.delenv("CI", raising=False)  # deployments from CI have further checks
         patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin.encode())))
         patch.setattr(sys, "argv", ["pyswarm", *shlex.split(arguments)])
         with pytest.raises(SystemExit) as ended:

@@ -127,7 +127,9 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(Task, filters.filter_tasks),
     ControlKind(AttachedContainer),
     ControlKind(Volume, filters.filter_volumes),
-    ControlKind(BackupTarget, writes=_checked_writes(BackupTarget, _check_target, targets.check_unused)),
+    ControlKind(
+        BackupTarget, writes=_checked_writes(BackupTarget, _check_target, targets.check_unused, may_change=True)
+    ),
     ControlKind(Image, public=without_key),
     ControlKind(HostPath, writes=Writes(paths.check_spec, paths.adopt, paths.forget)),
     ControlKind(Router, public=without_router_keys),

@@ -145,7 +145,7 @@ class Visible:
             case Secret() if f"secret:{item.spec.name}" in self._shared:
                 return with_data(item, b"")
             case BackupTarget() if f"backup:{item.spec.name}" in self._shared:
-                return BackupTarget(item.id, item.meta, BackupTargetSpec(item.spec.name))
+                return BackupTarget(item.id, item.meta, BackupTargetSpec(item.spec.name, min_keep=item.spec.min_keep))
         return None
 
     def _node(self, node: Node) -> Node:

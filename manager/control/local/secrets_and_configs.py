@@ -16,6 +16,7 @@ from manager.control.validation import (
 )
 from manager.routing.certificates.secret_checks import check_new_version
 from manager.state.store import Transaction, lookup
+from manager.storage.target_secrets import check_target_secret
 
 
 class SecretAndConfigCalls(ObjectCalls):
@@ -45,6 +46,7 @@ class SecretAndConfigCalls(ObjectCalls):
         def add(tx: Transaction) -> tuple[str, bool]:
             if kind is Secret:
                 check_new_version(tx, ref, data, self._clock.now(), is_deployment=keep_services)
+                check_target_secret(tx, lookup(tx, Secret, ref), data)
             return secrets_and_configs.add_version(tx, kind, ref, data, made_id, keep_services, by)
 
         services_left = True

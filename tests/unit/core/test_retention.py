@@ -1,0 +1,80 @@
+"""Which snapshots stay, and which ones the managers list."""
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import InvalidArgument
+from core.model import BackupSnapshot
+from core.settings.retention import MAX_SNAPSHOTS, Retention, listed
+from core.settings.volumes import parse_backup, parse_min_keep
+
+HOUR = 3600 * SECOND
+DAY = 24 * HOUR
+MIDNIGHT = 20_000 * DAY
+TAG = "own-1"
+
+
+def series(count: int, every: int, start: int = MIDNIGHT, tag: str = TAG, **fields) -> list[BackupSnapshot]:
+    times = range(start, start + count * every, every)
+    return [BackupSnapshot(f"{at:x}", at, tag=tag, **fields) for at in times]
+
+
+def left_after(backups: list[BackupSnapshot], keep: str, min_keep: str = "") -> list[BackupSnapshot]:
+    """Return what stays if the retention is applied after each backup."""
+    retention = Retention(TAG, parse_backup(f"nas keep={keep}").keep, parse_min_keep(min_keep))
+    stored = []
+    for backup in backups:
+        stored.append(backup)
+        expired = retention.expired(stored, backup.at)
+        stored = [item for item in stored if item not in expired]
+    return stored
+
+
+@pytest.mark.parametrize("keep", ["24h,7d,4w", "1"])
+def test_manual_backup_stays_for_a_week(keep):
+    earlier = series(30, DAY, MIDNIGHT - 30 * DAY)
+    (manual,) = series(1, 1, is_manual=True)
+    later = series(8, DAY, MIDNIGHT + SECOND)
+    assert manual in left_after([*earlier, manual, *later[:7]], keep)
+    assert manual not in left_after([*earlier, manual, *later], keep)
+
+
+def test_manual_backups_never_displace_scheduled_ones():
+    history = series(10, DAY)
+    burst = series(50, SECOND, MIDNIGHT + 10 * DAY, is_manual=True)
+    later = series(10, DAY, MIDNIGHT + 11 * DAY)
+    assert left_after([*history, *burst, *later], "20")[:10] == history
+
+
+def test_old_manual_backups_stay_if_keep_covers_them():
+    manual = series(4, 30 * DAY, is_manual=True)
+    assert left_after(manual, "3") == manual[1:]
+
+
+def test_quick_backups_do_not_displace_the_minimum():
+    history = series(10, DAY)
+    burst = series(100, 10 * SECOND, history[-1].at + HOUR)
+    assert left_after([*history, *burst], "1", "7d") == [*history[-7:], burst[-1]]
+    assert left_after([*history, *burst], "1", "off") == burst[-1:]
+
+
+def test_snapshots_with_other_tags_neither_expire_nor_count():
+    own = series(2, DAY)
+    others = series(3, DAY, MIDNIGHT + 2 * DAY, tag="staging-1")
+    assert left_after([*own, *others], "1") == [own[-1], *others]
+
+
+def test_list_has_earlier_days_and_manual_backups_after_many_others():
+    history = series(30, DAY)
+    manual = series(1, 1, history[-1].at + HOUR, is_manual=True)
+    burst = series(500, SECOND, MIDNIGHT + 30 * DAY)
+    others = series(500, SECOND, MIDNIGHT + 31 * DAY, tag="staging-1")
+    shown = listed([*history, *manual, *burst, *others], "own")
+    assert len(shown) == MAX_SNAPSHOTS
+    assert {*history, *manual, burst[-1], others[-1]} <= set(shown)
+
+
+@pytest.mark.parametrize("text", ["7", "3,7d", "0d", "week", "7d,7d"])
+def test_minimum_needs_periods(text):
+    with pytest.raises(InvalidArgument, match="such as 7d,4w, or off"):
+        parse_min_keep(text)

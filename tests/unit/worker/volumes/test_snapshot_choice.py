@@ -1,0 +1,41 @@
+"""Which snapshot a restore takes from a repository that two clusters use."""
+
+import pytest
+
+from core.model.volumes import LATEST, BackupSnapshot, VolumeJob
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.snapshot_choice import choose_snapshot
+
+EARLIER = BackupSnapshot("aaaa1111", 1, tag="production-1")
+OWN = BackupSnapshot("aaaa2222", 2, tag="production-2")
+STAGING = BackupSnapshot("bbbb3333", 3, tag="staging-1")
+ALL = [EARLIER, OWN, STAGING]
+
+
+@pytest.mark.parametrize(
+    ("snapshots", "job", "expected"),
+    [
+        pytest.param(ALL, VolumeJob(snapshot=LATEST, tag="production-1"), OWN, id="own"),
+        pytest.param(ALL, VolumeJob(snapshot=LATEST, volume_id="production"), OWN, id="earlier leader"),
+        pytest.param(ALL, VolumeJob(snapshot="BBBB", tag="production-1"), STAGING, id="named"),
+        pytest.param([EARLIER, OWN], VolumeJob(snapshot=LATEST, volume_id="new"), OWN, id="new cluster"),
+    ],
+)
+def test_snapshot_is_chosen(snapshots, job, expected):
+    assert choose_snapshot(snapshots, job) == expected
+
+
+@pytest.mark.parametrize(
+    ("snapshots", "job", "message"),
+    [
+        ([STAGING], VolumeJob(snapshot=LATEST, tag="production-1"), "other clusters.* add --from bbbb3333"),
+        (ALL, VolumeJob(snapshot=LATEST, volume_id="new"), "--from aaaa2222 .* or --from bbbb3333"),
+        ([EARLIER, STAGING], VolumeJob(tag="production-1", data_at=OWN.at), "lacks the newest backup"),
+        (ALL, VolumeJob(snapshot="aaaa"), "several snapshots"),
+        (ALL, VolumeJob(snapshot="--help"), "has no snapshot --help: see"),
+        ([], VolumeJob(snapshot=LATEST), "has no snapshots"),
+    ],
+)
+def test_doubtful_choice_is_refused(snapshots, job, message):
+    with pytest.raises(VolumeError, match=message):
+        choose_snapshot(snapshots, job)

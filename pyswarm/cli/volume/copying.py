@@ -1,5 +1,6 @@
 """`volume move`, `backup` and `restore`."""
 
+import time
 from functools import partial
 
 import click
@@ -20,9 +21,8 @@ from pyswarm.cli.volume.calls import (
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client
-from pyswarm.client.formatting import local_time
 from pyswarm.client.lookups import resolve_node
-from pyswarm.client.texts.volumes import set_aside
+from pyswarm.client.texts.volumes import restored_data, set_aside
 from pyswarm.common import api
 
 _BACKUP_RESULTS: dict[str, str] = {
@@ -60,7 +60,11 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
         print_text(f"{name} is now on {destination}. The old copy on {source} is deleted after 24 hours.")
 
 
-@command("backup", "Back up a volume now, to the target that `volume update --backup` or its label names.")
+@command(
+    "backup",
+    "Back up a volume now, to the target that `volume update --backup` or its label names. "
+    "The backup stays for a week at least.",
+)
 @volume_argument
 @_detach_option
 @click.pass_obj
@@ -91,7 +95,7 @@ def backup(client: Client, name: str, detach: bool) -> None:
     "snapshot",
     default="",
     metavar="standby|SNAPSHOT",
-    help="The standby copy, or a snapshot that `volume backups` lists (default: the newest snapshot).",
+    help="The standby copy, or a snapshot that `volume backups` lists (default: its newest own snapshot).",
 )
 @click.option(
     "--target",
@@ -122,8 +126,7 @@ def restore(
     except click.ClickException:
         _dismiss_failure(client, started)
         raise
-    data_at = read_volume(client, started["Name"]).get("Transfer", {}).get("DataAt")
-    when = f", with the data of {local_time(data_at)}" if data_at else ""
+    when = restored_data(read_volume(client, started["Name"]).get("Transfer", started["Transfer"]), time.time())
     result = f"Restored {restored} on {destination}{when}."
     if new_name:
         print_text(result)

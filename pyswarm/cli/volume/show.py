@@ -12,7 +12,7 @@ from pyswarm.cli.parsing.options import filter_option, filters_of, format_option
 from pyswarm.cli.volume.calls import print_problems, read_volume, volume_argument
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago, local_time, natural_sort_key, seconds_of
-from pyswarm.client.texts.volumes import age_of_copy, status_of
+from pyswarm.client.texts.volumes import age_of_copy, snapshot_notes, status_of
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
@@ -71,7 +71,7 @@ def list_backups(client: Client, name: str, template: str, quiet: bool) -> None:
             Time=local_time(snapshot["At"]),
             Age=ago(snapshot["At"], now),
             Size=format_size(snapshot["Size"]),
-            Note="" if snapshot["Current"] else "from before an empty start or adoption",
+            Note="; ".join(snapshot_notes(snapshot)),
         )
         for snapshot in sorted(volume["Snapshots"], key=lambda snapshot: seconds_of(snapshot["At"]))
     ]

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from core.settings.volumes import BackupState
 from core.words import shortened
-from pyswarm.client.formatting import ago
+from pyswarm.client.formatting import ago, local_time
 from pyswarm.common import api
 
 UNCHECKED = "not checked"
@@ -16,6 +16,24 @@ _LONGEST_NODE_LIST = 200
 def is_active(transfer: api.Transfer | None) -> bool:
     """Return whether a move or restore is in progress."""
     return transfer is not None and transfer["Step"] not in ("done", "failed")
+
+
+def snapshot_notes(snapshot: api.Snapshot) -> list[str]:
+    if snapshot.get("Foreign"):
+        return ["of another cluster or a removed volume"]
+    notes = ["manual"] if snapshot.get("Manual") else []
+    if not snapshot["Current"]:
+        notes.append("from before an empty start or adoption")
+    return notes
+
+
+def restored_data(transfer: api.Transfer, now: float) -> str:
+    """Return which data a restore has brought, as the end of a sentence; empty if that is not known."""
+    at = transfer.get("DataAt")
+    if not at:
+        return ""
+    snapshot = f"snapshot {transfer['Snapshot']}, " if "Snapshot" in transfer else ""
+    return f", with the data of {local_time(at)} ({snapshot}{ago(at, now).lower()})"
 
 
 def status_of(volume: api.Volume) -> str:

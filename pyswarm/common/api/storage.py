@@ -16,6 +16,7 @@ class Transfer(TypedDict):
     Total: int
     StartedAt: NotRequired[str]
     DataAt: NotRequired[str]
+    Snapshot: NotRequired[str]
     Installing: bool
     Error: str
 
@@ -58,7 +59,17 @@ class Standby(Runs):
 
 
 Schedules = TypedDict("Schedules", {"Backup": Backup, "Standby": Standby}, total=False)
-Snapshot = TypedDict("Snapshot", {"ID": str, "At": NotRequired[str], "Size": int, "Current": bool})
+Snapshot = TypedDict(
+    "Snapshot",
+    {
+        "ID": str,
+        "At": NotRequired[str],
+        "Size": int,
+        "Current": bool,
+        "Manual": NotRequired[bool],
+        "Foreign": NotRequired[bool],
+    },
+)
 
 
 class VolumeCopy(TypedDict):
@@ -112,6 +123,7 @@ class BackupTargetSpec(TypedDict, total=False):
     Labels: Labels
     URL: str
     Secret: str
+    MinKeep: str
 
 
 class BackupTarget(Meta):

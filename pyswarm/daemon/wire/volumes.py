@@ -119,6 +119,7 @@ def _show_snapshots(volume: Volume) -> Iterator[api.Snapshot]:
             **omit_zero(At=optional_time(item.at)),
             "Size": item.size,
             "Current": item.tag == volume.data_tag,
+            **omit_zero(Manual=item.is_manual, Foreign=item.volume_id != volume.id),
         }
 
 
@@ -132,6 +133,7 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.
         "Copied": progress.copied,
         "Total": progress.total,
         **omit_zero(StartedAt=optional_time(transfer.started_at), DataAt=optional_time(transfer.data_at)),
+        **omit_zero(Snapshot=transfer.restored_id),
         "Installing": is_installing,
         "Error": transfers.install_error(view, volume) if is_installing else transfer.error,
     }
@@ -233,7 +235,9 @@ def _node_state(node: Node | None) -> str:
 
 def read_target_spec(body: object) -> BackupTargetSpec:
     fields = Fields(body)
-    spec = BackupTargetSpec(fields.text("Name"), fields.labels("Labels"), fields.text("URL"), fields.text("Secret"))
+    spec = BackupTargetSpec(
+        fields.text("Name"), fields.labels("Labels"), fields.text("URL"), fields.text("Secret"), fields.text("MinKeep")
+    )
     fields.refuse_others()
     return spec
 
@@ -242,7 +246,13 @@ def show_target(target: BackupTarget) -> api.BackupTarget:
     spec = target.spec
     return {
         **show_meta(target.id, target.meta),
-        "Spec": {"Name": spec.name, "Labels": sorted_by_key(spec.labels), "URL": spec.url, "Secret": spec.secret},
+        "Spec": {
+            "Name": spec.name,
+            "Labels": sorted_by_key(spec.labels),
+            "URL": spec.url,
+            "Secret": spec.secret,
+            **omit_zero(MinKeep=spec.min_keep),
+        },
         **omit_none(
             ClusterBackup=_show_runs(target.cluster_backup, None, 0) if target.cluster_backup.started_at else None,
             Check=_show_runs(target.check, None, 0) if target.check.started_at else None,

@@ -4,7 +4,7 @@ import shlex
 
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
-from pyswarm.client.texts.volumes import readability_of
+from pyswarm.client.texts.volumes import readability_of, snapshot_notes
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -120,7 +120,7 @@ def _backups(context: Context, volume: api.Volume) -> View:
         Column("Snapshot", lambda snapshot: snapshot["ID"][:_SHORT_ID]),
         Column("Age", lambda snapshot: age(seconds_of(snapshot.get("At", "")))),
         Column("Size", show_volume_size, is_number=True),
-        Column("Data", lambda item: "" if item["Current"] else "from before a new start", is_minor=True),
+        Column("Note", lambda snapshot: "; ".join(snapshot_notes(snapshot)), is_minor=True),
         Column("Restore under another name", show_trial, is_minor=True),
     ]
     newest_first = volume["Snapshots"][::-1]

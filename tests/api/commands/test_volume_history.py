@@ -76,7 +76,7 @@ async def test_adoption_names_the_new_home(pyswarm, cluster: MemoryCluster):
         (
             VolumeAction.RESTORE,
             "the restore of data on w2 from the latest backup",
-            "data was restored on w2 from the latest backup",
+            "data was restored on w2 from snapshot 4f2a9c1e",
         ),
     ],
 )

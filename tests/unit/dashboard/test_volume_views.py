@@ -111,7 +111,7 @@ def test_page_of_a_volume_shows_its_copies_and_the_newest_backup_first():
     assert list(rows(shown, "Used by")) == ["db"]
     assert rows(shown, "Copies")["w2"]["Kind"] == "earlier data, set aside; will be deleted in 24 h"
     newest, oldest = rows(shown, "Backups").values()
-    assert (newest["Snapshot"], newest["Data"], bool(oldest["Data"])) == ("bbbbbbbb", "", True)
+    assert (newest["Snapshot"], newest["Note"], bool(oldest["Note"])) == ("bbbbbbbb", "", True)
     assert "There is no volume none" in view(shop(), "/volume/none")["parts"][0]["text"]
 
 

@@ -89,7 +89,8 @@ def _on_transfer(old: Volume, name: str, transfer: VolumeTransfer, hosts: Mappin
         route = f"from {old.hostname}" + (f" to {host}" if host else "")
     else:
         sources = {STANDBY: "the standby copy", LATEST: "the latest backup"}
-        route = f"on {host} from {sources.get(transfer.snapshot, f'snapshot {transfer.snapshot[:_SHORT_ID]}')}"
+        snapshot = transfer.restored_id or transfer.snapshot
+        route = f"on {host} from {sources.get(snapshot, f'snapshot {snapshot[:_SHORT_ID]}')}"
     if transfer.step is TransferStep.DONE:
         return f"{name} was {'moved' if transfer.is_move else 'restored'} {route}"
     result = "was cancelled" if transfer.error == CANCELLED else f"failed: {transfer.error}"

@@ -135,7 +135,7 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
         return Action.UPDATE
     is_due = spec.mode.is_job or not has_completed(view, service) if is_one_shot else state_of(service) in HALTED
     lacks_schedule = service.cron is None and bool(settings_of(spec).cron)  # an earlier version has stored it
-    return Action.RUN if is_named and (is_due or lacks_schedule) else Action.KEEP
+    return Action.RUN if is_named and (is_due or service.halted or lacks_schedule) else Action.KEEP
 
 
 def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:

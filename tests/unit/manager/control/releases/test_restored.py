@@ -13,7 +13,7 @@ from tests.support.memory.releases import COMPLETED, migration, server
 from tests.unit.manager.control.releases.shop import Shop
 
 HEALTHY_DB = ServiceDependency("db", DependencyCondition.SERVICE_HEALTHY, True)
-KINDS = {"awaited": {}, "job": {"is_job": True}}
+KINDS = {"awaited": {}, "job": {"is_job": True}, "not awaited": {"after": ""}}
 each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
 
 

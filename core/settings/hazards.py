@@ -19,3 +19,4 @@ class HazardCode(StrEnum):
     RESTARTED = "restarted"
     MOVED = "moved"
     SETTINGS = "settings"
+    BACKUP_KEYS = "backup-keys"

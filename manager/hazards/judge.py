@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from manager.hazards import nodes, services, stacks, volumes, writers
+from manager.hazards import backups, nodes, services, stacks, volumes, writers
 from manager.hazards.proposal import Hazard, Proposal
 from manager.state.store import View
 
@@ -26,6 +26,12 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     volumes.weaker_default,
     volumes.commands,
     volumes.adopted_paths,
+    backups.shorter_keep,
+    backups.shorter_keep_of_cluster,
+    backups.lower_minimum,
+    backups.other_password,
+    backups.doubtful_secret,
+    backups.removed_target,
     nodes.update,
     nodes.removal,
 )

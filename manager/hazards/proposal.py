@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from core.model import Node, Service, ServiceSpec, VolumeCommand
+from core.model import BackupTarget, BackupTargetSpec, Node, Service, ServiceSpec, VolumeCommand
 from core.model.releases import Origin
 from core.settings.hazards import HazardCode
 from manager.state.store import View
@@ -55,6 +55,13 @@ class Proposal:
     removed_node: Node | None = None
     volume_placement: str = ""
     """The cluster's new default."""
+    cluster_backup: str = ""
+    """The new plan for the cluster's own backups."""
+    backup_target: BackupTargetSpec | None = None
+    """The spec of a backup target that is created or updated."""
+    has_added_key: bool = False
+    """Whether the user has given --key-added."""
+    removed_target: BackupTarget | None = None
 
 
 class ServiceChange(NamedTuple):

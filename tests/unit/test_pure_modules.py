@@ -13,7 +13,8 @@ PURE_MODULES = {
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
     "core/settings": "acme autoscale backup_credentials canary cron cron_times defaults engine_needs label_families"
-    " log_limit paths proxy_protocol ready routes run_options service sidecars socket_mounts task_template volumes",
+    " log_limit paths proxy_protocol ready retention routes"
+    " run_options service sidecars socket_mounts task_template volumes",
     "core/transport": "client_addresses port_table",
     "ingress": "plan",
     "ingress/dns": "table wire",
@@ -94,7 +95,7 @@ PURE_MODULES = {
     "worker/router": "certificates config container counters layout",
     "worker/session": "managers",
     "worker/usage": "counters report sample",
-    "worker/volumes": "restic_output rsync_output rules",
+    "worker/volumes": "restic_output rsync_output rules snapshot_choice",
 }
 """For each folder: its pure modules. `*` stands for all modules in the folder."""
 IMPURE = {"asyncio", "grpc", "pysyncobj", "random", "secrets", "socket", "subprocess", "threading", "time"}

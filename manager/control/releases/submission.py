@@ -51,6 +51,7 @@ from manager.queries.releases import (
 from manager.routing.certificates.secret_checks import check_new_version, check_own_certificates, uses_of
 from manager.routing.route_checks import SpecChange, check_routes
 from manager.state.store import Transaction
+from manager.storage.target_secrets import check_target_secret
 from manager.teams import policy
 from manager.teams.quota import within_quota
 
@@ -193,8 +194,9 @@ def store_file(tx: Transaction, spec: SecretOrConfigSpec, ids: IdSource, now: in
     if known is None:
         secrets_and_configs.create(tx, new_id, spec)
     else:
-        if kind is Secret:
+        if isinstance(known, Secret):
             check_new_version(tx, known.id, spec.data, now, is_deployment=True)
+            check_target_secret(tx, known, spec.data)
         if (used := version_with(tx, known, spec.data)) is None:
             secrets_and_configs.add_version(tx, kind, known.id, spec.data, new_id, keep_services=True)
         else:  # a copy would restart its services

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
+from core.clock import SECOND
 from core.docker.project_files import CONTENT_LABEL
 from core.levels import LEVEL_0_3
 from core.model import (
@@ -45,6 +46,7 @@ from manager.storage.volumes.placement import WAITS
 from manager.storage.volumes.runs import Plan, is_overdue, why_no_target
 from manager.storage.volumes.transfers import CANCELLED, FAILURE_SHOWN
 
+_OTHER_CLUSTER_SHOWN = 48 * 3600 * SECOND
 _MOST = 20
 """The maximum number of texts about one service."""
 
@@ -98,10 +100,21 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
                 f"the backup of volume {name} does not count: it {advice.where_backup_lies(view, volume)}. Use a "
                 "target that other nodes can read, such as S3, SFTP or a network filesystem that they mount"
             )
+        yield from _of_shared_repository(volume, now)
     if settings.standby is not None:
         yield from of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
     if volume.removal_error:
         yield f"data of volume {name} could not be deleted: {volume.removal_error}"
+
+
+def _of_shared_repository(volume: Volume, now: int) -> Iterator[str]:
+    """Report recent snapshots of another cluster. Those from before the volume's creation may be of a removed one."""
+    since = max(volume.meta.created_at, now - _OTHER_CLUSTER_SHOWN)
+    if any(item.volume_id not in ("", volume.id) and item.at > since for item in volume.snapshots):
+        yield (
+            f"another cluster also backs up a volume {volume.spec.name} to {volume.backup.place}, and can read this "
+            "one's backups. Give each cluster its own URL; this warning ends two days later"
+        )
 
 
 def _on_left(view: View, volume: Volume) -> str:
@@ -125,7 +138,7 @@ def _on_left(view: View, volume: Volume) -> str:
     ways = f"To return to it, run `{command}` when {left.hostname} is ready"
     if advice.standby_copies(view, name):
         ways += f", or promote its standby copy with `pyswarm volume restore {name} --from standby`"
-    elif any(snapshot.tag != volume.data_tag for snapshot in volume.snapshots):
+    elif any(snapshot.tag != volume.data_tag for snapshot in volume.own_snapshots):
         ways += f", or restore one of `pyswarm volume backups {name}`"
     return f"{start}. The data is on {left.hostname}, which {why}. {ways}. {keep}"
 

@@ -29,7 +29,7 @@ from pyswarm.cli.cluster.options import (
 from pyswarm.cli.cluster.unlock import print_unlock_key
 from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
-from pyswarm.cli.output.printing import print_text, print_warnings
+from pyswarm.cli.output.printing import print_once, print_text, print_warnings
 from pyswarm.cli.parsing.commands import F, FlagValue, Group, command
 from pyswarm.cli.parsing.host import require_linux, require_one_node
 from pyswarm.cli.parsing.options import (
@@ -45,6 +45,7 @@ from pyswarm.cli.parsing.options import (
 )
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.data_path import data_path_warnings
+from pyswarm.client.hazards import check_change
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
@@ -421,6 +422,8 @@ def update(ctx: click.Context, /, autolock: bool | None, **settings: FlagValue) 
     was_locked = encryption.get("AutoLockManagers", False)
     if autolock is not None:
         encryption["AutoLockManagers"] = autolock
+    if settings["backup"] is not None:
+        check_change(client, {"ClusterBackup": spec["Backup"]}, print_once)
     client.post("/swarm/update", spec, {"version": current["Version"]["Index"]})
     click.echo("Swarm updated.")
     if autolock and not was_locked:

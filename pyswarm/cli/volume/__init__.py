@@ -31,6 +31,7 @@ target = Group(
         "inspect": (_TARGET, "inspect", "Display detailed information on one or more backup targets"),
         "ls": (_TARGET, "list_targets", "List backup targets"),
         "rm": (_TARGET, "remove", "Remove one or more backup targets"),
+        "update": (_TARGET, "update", "Change the minimum retention or the secret of a backup target"),
     },
     help="Manage the places where backups are stored.",
 )

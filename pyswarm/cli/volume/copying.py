@@ -21,6 +21,7 @@ from pyswarm.cli.volume.calls import (
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client
+from pyswarm.client.formatting import ago
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import restored_data, set_aside
 from pyswarm.common import api
@@ -120,6 +121,8 @@ def restore(
     destination = started["Transfer"]["Hostname"]
     print_text(f"Restoring {restored} on {destination}")
     if detach:
+        if not (snapshot or target):
+            _print_newest_backup(read_volume(client, name))
         return
     try:
         wait_for_volume(client, started["Name"], partial(transfer_report, started))
@@ -138,6 +141,13 @@ def restore(
     print_text(result)
     if before is not None and before["Hostname"]:
         print_text(set_aside(before))
+
+
+def _print_newest_backup(volume: api.Volume) -> None:
+    own = [snapshot for snapshot in volume["Snapshots"] if not snapshot.get("Foreign")]
+    if own:
+        age = ago(own[-1]["At"], time.time()).lower()
+        print_text(f"Its newest known backup is snapshot {own[-1]['ID']}, made {age}.")
 
 
 def _dismiss_failure(client: Client, started: api.Volume) -> None:

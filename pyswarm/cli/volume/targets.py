@@ -1,10 +1,12 @@
-"""`volume target create`, `ls`, `inspect`, `check` and `rm`."""
+"""`volume target create`, `update`, `ls`, `inspect`, `check` and `rm`."""
 
 import time
 
 import click
 
-from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_text, remove_each
+from core.levels import LEVEL_0_5
+from core.settings.volumes import TEAMS_MIN_KEEP
+from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_once, print_text, remove_each
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import LABEL, SECRET_NAME, filters_of, inspect_format_option, listing_flags, mapping
@@ -13,6 +15,7 @@ from pyswarm.cli.volume.waiting import run_on_target
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import ago, natural_sort_key
+from pyswarm.client.hazards import check_change
 from pyswarm.common import api
 
 _LISTING = Listing(
@@ -22,6 +25,13 @@ _LISTING = Listing(
 
 _targets_argument = click.argument(
     "references", metavar="TARGET [TARGET...]", nargs=-1, required=True, shell_complete=complete_targets
+)
+_min_keep_option = click.option(
+    "--min-keep",
+    default="",
+    metavar="COUNTS",
+    help="Keep the first backup of so many hours, days, weeks, months or years, whatever a plan's keep says, like "
+    f"7d,4w, or off (default {TEAMS_MIN_KEEP} for the volumes of teams, else off).",
 )
 
 
@@ -40,14 +50,42 @@ _targets_argument = click.argument(
     "AWS_SECRET_ACCESS_KEY=...",
 )
 @click.option("-l", "--label", multiple=True, type=LABEL, help="Labels of the target, like key=value.")
+@_min_keep_option
 @click.pass_obj
-def create(client: Client, name: str, url: str, secret: str, label: tuple[str, ...]) -> None:
-    spec = {"Name": name, "Labels": mapping(label), "URL": url, "Secret": secret}
+def create(client: Client, name: str, url: str, secret: str, label: tuple[str, ...], min_keep: str) -> None:
+    spec: api.BackupTargetSpec = {"Name": name, "Labels": mapping(label), "URL": url, "Secret": secret}
+    if min_keep:
+        client.require_level(LEVEL_0_5, "--min-keep")
+        spec["MinKeep"] = min_keep
+    check_change(client, {"BackupTarget": spec}, print_once)
     click.echo(client.post(ApiPath[api.Created](f"{TARGETS}/create"), spec)["ID"])
     print_text(
         f"Keep the password of the secret {secret} outside the cluster too. Without it, no backup can be read.",
         err=True,
     )
+
+
+@command("update", "Change the minimum retention or the secret of a backup target.")
+@click.argument("reference", metavar="TARGET", shell_complete=complete_targets)
+@_min_keep_option
+@click.option("--secret", type=SECRET_NAME, help="Another secret with restic's variables. The old one stays.")
+@click.option("--key-added", is_flag=True, help="Confirm that the new password opens the target's repositories.")
+@click.pass_obj
+def update(client: Client, reference: str, min_keep: str, secret: str | None, key_added: bool) -> None:
+    if not (min_keep or secret):
+        raise click.UsageError("nothing to change: give --min-keep or --secret")
+    client.require_level(LEVEL_0_5, "volume target update")
+    target = client.get(path_to(TARGETS, reference))
+    spec = target["Spec"]
+    if min_keep:
+        spec["MinKeep"] = min_keep
+    if secret:
+        spec["Secret"] = secret
+    check_change(client, {"BackupTarget": spec, "KeyAdded": key_added}, print_once)
+    client.post(f"{path_to(TARGETS, target['ID'])}/update", spec, {"version": target["Version"]["Index"]})
+    click.echo(reference)
+    if secret:
+        print_text(f"Keep the old secret until `pyswarm volume target check {spec['Name']}` has passed.", err=True)
 
 
 @command("ls", "List backup targets.")
@@ -90,4 +128,6 @@ def check(client: Client, reference: str) -> None:
 @_targets_argument
 @click.pass_obj
 def remove(client: Client, references: tuple[str, ...]) -> None:
+    for reference in references:
+        check_change(client, {"RemovedTarget": reference}, print_once)
     remove_each(client, TARGETS, references)

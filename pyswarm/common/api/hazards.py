@@ -5,6 +5,7 @@ from typing import TypedDict
 
 from pyswarm.common.api.cluster import NodeSpec
 from pyswarm.common.api.specs import ServiceSpec
+from pyswarm.common.api.storage import BackupTargetSpec
 
 
 class Origin(TypedDict):
@@ -43,6 +44,10 @@ class Proposal(TypedDict, total=False):
     NodeSpec: NodeSpec
     RemovedNode: str
     VolumePlacement: str
+    ClusterBackup: str
+    BackupTarget: BackupTargetSpec
+    KeyAdded: bool
+    RemovedTarget: str
 
 
 class Hazard(TypedDict):

@@ -157,6 +157,7 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/pyswarm/services/volumes", volumes.of_spec),
     ("GET", "/pyswarm/nodes/{ref}/volumes", volumes.of_node),
     *_object_routes("/pyswarm/backup-targets", BackupTarget),
+    ("POST", "/pyswarm/backup-targets/{ref}/update", objects.of[BackupTarget].update),
     *(("POST", f"/pyswarm/backup-targets/{{ref}}/{action}", backup.request_run) for action in ("backup", "check")),
     ("POST", "/pyswarm/blobs/missing", blobs.missing),
     ("PUT", "/pyswarm/blobs/{digest}", blobs.upload),

@@ -10,7 +10,17 @@ from dataclasses import replace
 from typing import TypeVar
 
 from core.errors import InvalidArgument, NotFound
-from core.model import Config, Node, Secret, Service, ServiceSpec, StoreObject, VolumeAction, VolumeCommand
+from core.model import (
+    BackupTarget,
+    Config,
+    Node,
+    Secret,
+    Service,
+    ServiceSpec,
+    StoreObject,
+    VolumeAction,
+    VolumeCommand,
+)
 from core.model.secrets_and_configs import key_of
 from manager.control.references import users_of, versions_of
 from manager.control.validation import validate_service_spec
@@ -21,7 +31,7 @@ from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.node import read_node_spec
 from pyswarm.daemon.wire.releases import read_origin
 from pyswarm.daemon.wire.service import read_service_spec
-from pyswarm.daemon.wire.volumes import read_command
+from pyswarm.daemon.wire.volumes import read_command, read_target_spec
 
 T = TypeVar("T", bound=StoreObject)
 _ACTIONS = {action.name.lower(): action for action in VolumeAction}
@@ -33,6 +43,7 @@ def read_proposal(view: View, body: object) -> Proposal:
     if updated_node is not None:
         updated_node = replace(updated_node, spec=read_node_spec(fields.value("NodeSpec")))
     homes = {path: _find(view, Node, ref) for path, ref in fields.labels("AdoptedPaths").items()}
+    target = fields.value("BackupTarget")
     return Proposal(
         specs=valid_specs(map(read_service_spec, fields.items("Services"))),
         removed=_service_names(view, fields.texts("Removed")),
@@ -44,6 +55,10 @@ def read_proposal(view: View, body: object) -> Proposal:
         updated_node=updated_node,
         removed_node=_find(view, Node, fields.text("RemovedNode")),
         volume_placement=fields.text("VolumePlacement"),
+        cluster_backup=fields.text("ClusterBackup"),
+        backup_target=read_target_spec(target) if target else None,
+        has_added_key=fields.flag("KeyAdded"),
+        removed_target=_find(view, BackupTarget, fields.text("RemovedTarget")),
     )
 
 

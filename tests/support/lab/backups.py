@@ -44,7 +44,7 @@ def check_restore_after_loss(cluster: Cluster, database: Database) -> None:
         writer.check()
     print(f"longest time between two rows: {writer.longest_outage():.2f} s")
     assert [running["ID"] for running in cluster.running("db")] == [task["ID"]]
-    assert len(inspect(cluster, VOLUME)["Snapshots"]) == 2
+    assert [item.get("Manual") for item in inspect(cluster, VOLUME)["Snapshots"]][-3:] == [None, True, True]
     data_at = datetime.fromisoformat(backup_of(cluster)["DataAt"]).timestamp()
     assert data_at > begin
 

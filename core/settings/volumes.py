@@ -38,6 +38,8 @@ MOVE_ON_DRAIN = "pyswarm.move-volumes"
 
 HOMES, RSYNC, RESTIC, BACKUP_CHECKS = "homes", "rsync", "restic", "backup-checks"
 """The values of `NodeDescription.volume_features`. A node with HOMES reports its volumes and follows orders."""
+PARTNERS = "partners"
+"""The feature of a node that copies several volumes in one pause, and replaces their standby copies together."""
 
 TEAMS_MIN_KEEP = "7d"
 """The minimum retention of teams' volumes on a backup target that sets none."""

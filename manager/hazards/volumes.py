@@ -12,6 +12,7 @@ from manager.queries.bindings import default_policy, policy_of, present, size_of
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
 from manager.state.store import View
+from manager.storage.volumes import partners
 from manager.storage.volumes.advice import time_of
 
 _MAX_SLOTS = 100
@@ -89,7 +90,7 @@ def _may_start_empty(volume: Volume) -> Hazard:
 
 
 def commands(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    for command in proposal.volume_commands:
+    for command in _with_partners(view, proposal):
         volume = _volume_of(view, command)
         name = volume.spec.name if volume else command.name
         users = ", ".join(item.spec.name for item in users_of(view, name) if item.spec.name not in proposal.removed)
@@ -105,6 +106,14 @@ def commands(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 f"the tasks of {users} restart with {_OTHER_DATA[command.action]}, without the present data of "
                 f"volume {name} on {volume.hostname}",
             )
+
+
+def _with_partners(view: View, proposal: Proposal) -> Iterator[VolumeCommand]:
+    """Yield the commands, and one for each further volume that they restore."""
+    for command in proposal.volume_commands:
+        yield command
+        for other in partners.of_restore(view, command):
+            yield replace(command, name=other.spec.name, new_name="")
 
 
 def _deletion(view: View, name: str, volume: Volume | None) -> Iterator[Hazard]:

@@ -36,6 +36,7 @@ from manager.queries.team_references import NamedObject, stored_images
 from manager.queries.team_rules import Rules, broken_rules, why_no_registry_image
 from manager.queries.teams import team_of
 from manager.state.store import View
+from manager.storage.volumes import partners
 
 Named = NetworkSpec | SecretSpec | ConfigSpec | ImageSpec
 
@@ -187,6 +188,8 @@ def check_volume_command(view: View, command: VolumeCommand) -> None:
         _refuse(subject, _rules_of_stored_volume(rules, command, volume))
     if command.action is VolumeAction.RESTORE or volumes.BACKUP_BEFORE in command.labels:
         check_users(view, "volume", new_name, users_of(view, new_name))
+    for partner in partners.names_of(partners.of_restore(view, command)):
+        check_users(view, "volume", partner, users_of(view, partner))
 
 
 def _volume_name(view: View, name_or_id: str) -> str:

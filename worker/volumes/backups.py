@@ -3,23 +3,26 @@
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
-from core.model.volumes import INCOMING, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.model.volumes import INCOMING, LATEST, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
 from core.settings import volumes
 from core.settings.retention import Retention, listed
-from core.settings.volumes import BackupMode, Settings
+from core.settings.volumes import BackupMode
 from core.text import printable
 from worker.volumes import local_copy, trees
 from worker.volumes.engine import Pauses, RunningContainer
 from worker.volumes.interfaces import Report, Storage, VolumeError
+from worker.volumes.job_sets import JobSets, Member
 from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
-from worker.volumes.restic import Repository
-from worker.volumes.snapshot_choice import choose_snapshot
+from worker.volumes.restic import Repository, ResticError
+from worker.volumes.restic_output import Fault
+from worker.volumes.snapshot_choice import choose_snapshot, matching_partner
 
 _LONGEST_COMMAND_HOURS = 6
 _PROGRESS_SECONDS = 2.0
@@ -47,6 +50,13 @@ class _TargetLimits:
     """A user or a release waits for these, so they do not queue behind scheduled backups."""
 
 
+class _Upload(NamedTuple):
+    job: VolumeJob
+    snapshot: str
+    at: int
+    size: int
+
+
 class Backups:
     """`cache` is the folder for restic's cache."""
 
@@ -57,42 +67,71 @@ class Backups:
         self._cache = cache
         self._restores = asyncio.Semaphore(_RESTORES_AT_ONCE)
         self._limits: defaultdict[str, _TargetLimits] = defaultdict(_TargetLimits)
+        self._sets = JobSets(self._back_up_together)
 
     async def back_up(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Store a snapshot, and delete old ones. If only the deletion fails, the result has `data_at` and `error`."""
-        settings = volumes.settings_of(job.labels)
-        await self._storage.folder(job)
-        repository = Repository(job.repository, job.credentials, self._cache)
-        retention = _retention_of(job)
-        async with self._limits_of(job).reads:
-            await repository.open(create=True)  # first, so that no container is paused in vain
+        return await self._sets.run(job, report)
+
+    async def _back_up_together(self, members: Sequence[Member]) -> list[VolumeJobStatus]:
+        """Back up volumes with one target and one mode. Old snapshots expire only when all new ones are stored."""
+        for job, _ in members:
+            await self._storage.folder(job)
+            async with self._limits_of(job).reads:
+                await self._repository(job).open(create=True)  # first, so that no container is paused in vain
         async with AsyncExitStack() as upload_slot:
-            async with self._source(job, settings, report) as source:
-                size = await local_copy.size_of(source.data)
-                upload = partial(
-                    repository.back_up,
-                    source.data,
-                    job.tag,
-                    source.at,
-                    size,
-                    lambda copied: report(VolumeJobStatus(copied=min(copied, size), total=size)),
-                    is_live=settings.backup_mode is BackupMode.LIVE,
-                    is_manual=job.is_manual,
-                )
-                await upload_slot.enter_async_context(self._upload_limit(job))
-                snapshot = await repository.making_room(retention, upload)
-            error = await repository.apply_retention(retention)
-            snapshots = await repository.snapshots()
+            async with self._sources(members) as sources:
+                await upload_slot.enter_async_context(self._upload_limit(members[0].job))
+                uploads = await self._upload_all(members, sources)
+            return [await self._expire(upload) for upload in uploads]
+
+    async def _upload_all(self, members: Sequence[Member], sources: Sequence[PointInTimeCopy]) -> list[_Upload]:
+        uploads: list[_Upload] = []
+        try:
+            for member, source in zip(members, sources, strict=True):
+                uploads.append(await self._upload(member, source))
+        except VolumeError:
+            for upload in uploads:  # under `keep`, they would displace snapshots that have their partners
+                with suppress(VolumeError):
+                    await self._repository(upload.job).discard(upload.snapshot)
+            raise
+        return uploads
+
+    async def _upload(self, member: Member, source: PointInTimeCopy) -> _Upload:
+        job, report = member
+        repository = self._repository(job)
+        size = await local_copy.size_of(source.data)
+        upload = partial(
+            repository.back_up,
+            source.data,
+            job.tag,
+            source.at,
+            size,
+            lambda copied: report(VolumeJobStatus(copied=min(copied, size), total=size)),
+            is_live=volumes.settings_of(job.labels).backup_mode is BackupMode.LIVE,
+            is_manual=job.is_manual,
+            partners=job.partners,
+        )
+        return _Upload(job, await repository.making_room(_retention_of(job), upload), source.at, size)
+
+    async def _expire(self, upload: _Upload) -> VolumeJobStatus:
+        """Delete the old snapshots, and return the job's result."""
+        job, snapshot, at, size = upload
+        repository = self._repository(job)
+        error = await repository.apply_retention(_retention_of(job))
+        snapshots = await repository.snapshots()
         if all(found.id != snapshot for found in snapshots):
             raise VolumeError(
                 "the new snapshot was deleted at once, because others have later times: check the nodes' clocks"
             )
         newest = listed(snapshots, job.volume_id)
-        return VolumeJobStatus(error=error, copied=size, total=size, data_at=source.at, snapshots=newest)
+        return VolumeJobStatus(error=error, copied=size, total=size, data_at=at, snapshots=newest)
+
+    def _repository(self, job: VolumeJob) -> Repository:
+        return Repository(job.repository, job.credentials, self._cache)
 
     def _limits_of(self, job: VolumeJob) -> _TargetLimits:
-        target_url = job.repository.rpartition("/")[0]
-        return self._limits[target_url]
+        return self._limits[_target_url(job)]
 
     def _upload_limit(self, job: VolumeJob) -> asyncio.Semaphore:
         limits = self._limits_of(job)
@@ -104,11 +143,29 @@ class Backups:
         return VolumeJobStatus(is_remote=await repository.is_remote())
 
     async def _find(self, job: VolumeJob) -> tuple[Repository, BackupSnapshot]:
-        repository = Repository(job.repository, job.credentials, self._cache)
+        repository = self._repository(job)
         async with self._limits_of(job).reads:
             await repository.open()
             snapshots = await repository.snapshots()
-        return repository, choose_snapshot(snapshots, job)
+            chosen = choose_snapshot(snapshots, job)
+            # The managers know only of complete backups, except after a recovery.
+            may_be_partial = job.snapshot == LATEST and (chosen.at > job.data_at or job.without_lock)
+            if may_be_partial:
+                for name in filter(volumes.is_name, chosen.partners):
+                    chosen = matching_partner(chosen, snapshots, name, await self._snapshots_of_partner(job, name))
+        return repository, chosen
+
+    async def _snapshots_of_partner(self, job: VolumeJob, name: str) -> list[BackupSnapshot]:
+        repository = Repository(f"{_target_url(job)}/{name}", job.credentials, self._cache)
+        try:
+            await repository.open()
+            return await repository.snapshots()
+        except ResticError as error:
+            if error.fault is Fault.MISSING:
+                return []
+            raise VolumeError(
+                f"cannot find the matching backup of {name}, so choose one with --from: {error}"
+            ) from None
 
     async def restore(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Fill the copy INCOMING. After an error, no such copy is left."""
@@ -137,19 +194,19 @@ class Backups:
         return folder
 
     @asynccontextmanager
-    async def _source(self, job: VolumeJob, settings: Settings, report: Report) -> AsyncIterator[PointInTimeCopy]:
+    async def _sources(self, members: Sequence[Member]) -> AsyncIterator[list[PointInTimeCopy]]:
         begin = time.time_ns()
-        if settings.backup_before:
-            with engine_errors():
-                await self._run_before(job.name, settings.backup_before)
-        if settings.backup_mode is BackupMode.LIVE:
-            yield PointInTimeCopy(await self._storage.folder(job), begin)
-        elif settings.backup_mode is BackupMode.STOP:
-            async with self._mirrors.stopped(job, lambda: report(VolumeJobStatus(is_ready=True))) as copy:
-                yield copy
-        else:
-            async with self._mirrors.paused(job) as copy:
-                yield copy
+        for job, _ in members:
+            if command := volumes.settings_of(job.labels).backup_before:
+                with engine_errors():
+                    await self._run_before(job.name, command)
+        mode = volumes.settings_of(members[0].job.labels).backup_mode
+        if mode is BackupMode.LIVE:
+            yield [PointInTimeCopy(await self._storage.folder(job), begin) for job, _ in members]
+            return
+        take = self._mirrors.stopped if mode is BackupMode.STOP else self._mirrors.paused
+        async with take(members) as copies:
+            yield copies
 
     async def _run_before(self, name: str, command: str) -> None:
         """Run the command in a task's container. Prefer a service that has the command on its mount."""
@@ -209,6 +266,10 @@ class Backups:
                 problem = str(error)
             await trees.delete(links)
         raise VolumeError(f"cannot read the standby copy: {problem}")
+
+
+def _target_url(job: VolumeJob) -> str:
+    return job.repository.rpartition("/")[0]
 
 
 def _retention_of(job: VolumeJob) -> Retention:

@@ -6,6 +6,7 @@
     volumes/NAME/pyswarm.filling/  a project's files, before they become the volume's data
     pyswarm-copies/NAME/ID/data/   a copy, described by copy.json beside it
     pyswarm-copies/.removed.json   the volumes that users have removed
+    pyswarm-copies/.replace.json   the copies that are being replaced together
     pyswarm-copies/.trash/         folders that wait for their deletion
 
 Data is only renamed, never copied. After a crash between two steps, the next read completes or undoes the change.
@@ -15,7 +16,7 @@ import json
 import os
 import secrets
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -35,7 +36,7 @@ _DATA, _MARKER = "_data", "pyswarm.json"
 _FILLED, _FILLING = "pyswarm.filled", "pyswarm.filling"
 _COPY_DATA, _COPY_FILE = "data", "copy.json"
 _REPLACED = "~"
-"""The suffix of a copy's folder while another copy takes its place."""
+"""The suffix of a copy's folder that versions up to 0.4.0 leave if they crash while they replace the copy."""
 
 
 class Content(NamedTuple):
@@ -56,6 +57,7 @@ class Disk:
         is_mount = mount_id(self._volumes) != mount_id(self._volumes.parent)  # a rename cannot leave its mount
         self._copies = inside if is_mount or inside.exists() else self._volumes.parent / COPIES
         self._removed = self._copies / ".removed.json"
+        self._replacing = self._copies / ".replace.json"
         self._trash = self._copies / ".trash"
 
     def data(self, name: str) -> Path:
@@ -140,6 +142,7 @@ class Disk:
         return [copy for name in filter(is_name, _entries(self._copies)) for copy in self.copies_of(name)]
 
     def copies_of(self, name: str) -> list[Copy]:
+        self._finish_replacing()
         parent = self._copies / _checked(name)
         for entry in _entries(parent):
             if entry.endswith(_REPLACED):
@@ -152,6 +155,7 @@ class Disk:
 
     def begin(self, name: str, copy_id: str, kind: CopyKind, now: int) -> Path:
         """Create the copy unless it exists, record that it is incomplete, and return its folder."""
+        self._finish_replacing()
         folder = self._describe(Copy(name, copy_id, kind, is_complete=False, at=now))
         (folder / _COPY_DATA).mkdir(exist_ok=True)
         return folder
@@ -163,18 +167,17 @@ class Disk:
             raise VolumeError(f"the copy {copy_id} of volume {name} was deleted while it was written; try again")
         self._describe(copy._replace(is_complete=True, at=at))
 
-    def replace(self, name: str, copy_id: str, by: str) -> None:
-        if self.complete_copy(name, by) is None:
-            raise VolumeError(f"this node has no complete copy {by} of volume {name}")
-        folder = self.copy_folder(name, copy_id)
-        replaced = folder.with_name(copy_id + _REPLACED)
-        if folder.exists():
-            _rename(folder, replaced)
-        _rename(self.copy_folder(name, by), folder)
-        self._discard(replaced)
+    def replace(self, names: Sequence[str], copy_id: str, by: str) -> None:
+        """Replace a copy of each volume, if all copies `by` are complete and have data of the same time."""
+        intent = {"names": list(names), "copy_id": _checked(copy_id), "by": by}
+        copies = [copy for name in names if (copy := self.complete_copy(name, by))]
+        if len(copies) == len(names) and len({copy.at for copy in copies}) == 1:
+            _write(self._replacing, intent)
+            self._finish_replacing()
 
     def discard(self, name: str, copy_id: str) -> Path:
         """Move the copy to the trash if it exists, and return its new path."""
+        self._finish_replacing()
         return self._discard(self.copy_folder(name, copy_id))
 
     def trash(self) -> list[Path]:
@@ -201,6 +204,18 @@ class Disk:
         sync_folder(data.parent)
         self._write_marker(name, fields)
         return fields
+
+    def _finish_replacing(self) -> None:
+        intent = _read(self._replacing)
+        if not intent:
+            return
+        for name in intent["names"]:
+            folder, new = self.copy_folder(name, intent["copy_id"]), self.copy_folder(name, intent["by"])
+            if new.exists():
+                self._discard(folder)
+                _rename(new, folder)
+        self._replacing.unlink()
+        sync_folder(self._copies)
 
     def _settle_replacement(self, replaced: Path) -> None:
         folder = replaced.with_name(replaced.name.removesuffix(_REPLACED))

@@ -39,8 +39,11 @@ class Storage(Protocol):
         """Return the time (ns) of a complete copy's data."""
         ...
 
-    async def replace_copy(self, name: str, copy_id: str, by: str) -> None:
-        """Give the complete copy `by` the id `copy_id`, and delete the copy that had this id. This is atomic."""
+    async def replace_copies(self, names: Sequence[str], copy_id: str, by: str) -> None:
+        """Give each volume's copy `by` the id `copy_id`, and delete the copies that had this id. This is atomic.
+
+        Do nothing unless all copies `by` are complete, with data of the same time.
+        """
         ...
 
     async def delete_copy(self, name: str, copy_id: str) -> None: ...
@@ -59,6 +62,6 @@ class Storage(Protocol):
 
 
 Report = Callable[[VolumeJobStatus], None]
-"""Sends a job's progress to the leader. The field `id` may be empty."""
+"""Sends a job's progress to the leader. The field `id` may be empty. A `pause` stays in all later statuses."""
 RunJob = Callable[[VolumeJob, Report], Awaitable[VolumeJobStatus]]
 """Runs a job, and returns its result. The caller sets `id` and `is_done`, and reports a VolumeError as `error`."""

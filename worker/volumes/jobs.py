@@ -97,7 +97,7 @@ class Jobs:
         except Exception as error:
             log.exception("a job on a volume failed unexpectedly", volume=job.name, job=job.id)
             result = VolumeJobStatus(error=f"internal error ({type(error).__name__}); see the node's log")
-        run.latest = replace(result, id=job.id, is_done=True)
+        run.latest = replace(result, id=job.id, is_done=True, pause=run.latest.pause)
 
     def _finished(self, task: "asyncio.Task[None]", job: VolumeJob) -> None:
         self._stopping.pop(task, None)
@@ -107,8 +107,8 @@ class Jobs:
     def _progress(self, run: _Run, status: VolumeJobStatus) -> None:
         if run.task.done():
             return
-        run.latest = replace(status, id=run.job.id, is_done=False)
-        if run.latest.is_ready != run.status.is_ready:  # the leader waits for this
+        run.latest = replace(status, id=run.job.id, is_done=False, pause=status.pause or run.latest.pause)
+        if run.latest.is_ready != run.status.is_ready or status.pause:  # the leader needs these at once
             run.status = run.latest
             self._on_progress()
         elif self._timer is None:

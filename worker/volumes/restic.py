@@ -118,6 +118,7 @@ class Repository:
         *,
         is_live: bool = False,
         is_manual: bool = False,
+        partners: Sequence[str] = (),
         more: Sequence[str] = (),
     ) -> str:
         """Store a snapshot with the time `at` (ns), and return its id. `folder` becomes a top-level entry.
@@ -127,6 +128,7 @@ class Repository:
         """
         moment = f"{output.EPOCH + timedelta(microseconds=at // 1000):%Y-%m-%d %H:%M:%S.%f}"
         tags = [f"--tag={tag}", f"--tag={output.SIZE_TAG}{size}"]
+        tags += [f"--tag={output.PARTNER_TAG}{name}" for name in partners]
         if is_manual:
             tags.append(f"--tag={output.MANUAL_TAG}")  # last, because earlier versions read the first tag
         arguments = ("backup", "--cleanup-cache", f"--time={moment}", *tags, *more, "--", folder.name)
@@ -140,6 +142,9 @@ class Repository:
             await self._run(what, _Run(("forget", snapshot)))
             raise self._error("the backup was discarded, because some files could not be read", run)
         return snapshot
+
+    async def discard(self, snapshot: str) -> None:
+        await self._run(f"the snapshot {snapshot} cannot be deleted", _Run(("forget", snapshot)))
 
     async def making_room(self, retention: Retention, store: Callable[[], Awaitable[T]]) -> T:
         """Call `store`. If the target is full, delete the expired snapshots and the partial upload, and try again.

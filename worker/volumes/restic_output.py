@@ -17,6 +17,8 @@ from core.words import shortened
 SIZE_TAG = "size="
 """Begins the tag with the volume's size, because restic before 0.17 stores no size in a snapshot."""
 MANUAL_TAG = "manual"
+PARTNER_TAG = "with="
+"""Begins a tag with the name of a volume that was copied in the same pause."""
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _NOISE = re.compile(
@@ -115,5 +117,6 @@ def _snapshot(entry: Mapping[str, Any]) -> BackupSnapshot:
     tags: list[str] = entry.get("tags") or []
     sizes = [int(tag.removeprefix(SIZE_TAG)) for tag in tags if re.fullmatch(f"{SIZE_TAG}[0-9]{{1,18}}", tag)]
     at = (datetime.fromisoformat(entry["time"]) - EPOCH) // timedelta(microseconds=1) * 1000
-    own_tag = next((tag for tag in tags if not tag.startswith(SIZE_TAG) and tag != MANUAL_TAG), "")
-    return BackupSnapshot(entry["id"][:8], at, max(sizes, default=0), own_tag, is_manual=MANUAL_TAG in tags)
+    own_tag = next((tag for tag in tags if not tag.startswith((SIZE_TAG, PARTNER_TAG)) and tag != MANUAL_TAG), "")
+    partners = tuple(tag.removeprefix(PARTNER_TAG) for tag in tags if tag.startswith(PARTNER_TAG))
+    return BackupSnapshot(entry["id"][:8], at, max(sizes, default=0), own_tag, partners, is_manual=MANUAL_TAG in tags)

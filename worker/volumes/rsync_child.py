@@ -75,11 +75,15 @@ class _Reporter:
 
 
 async def _copy(request: Message, daemon: Daemon) -> None:
+    """Run a round for each response of the daemon, until it ends this process."""
+    folder = Path(request["folder"])
     with _os_errors():
         rsync_jail.prepare()
-        destination = LocalDestination(Path(request["folder"]))
-        source = Source(Path(request["source"]), request["source_id"], destination, None, is_local=True)
-        await source.send(await source.scan(), may_change=not request["is_last"], is_last=request["is_last"])
+        source = Source(Path(request["source"]), request["source_id"], LocalDestination(folder), None, folder / "data")
+        is_last = (await daemon.call("next"))["is_last"]
+        while True:
+            await source.send(await source.scan(), may_change=not is_last, is_last=is_last)
+            is_last = (await daemon.call("done"))["is_last"]
 
 
 async def _send(request: Message, daemon: Daemon) -> None:
@@ -92,7 +96,7 @@ async def _send(request: Message, daemon: Daemon) -> None:
                 return
             destination = RemoteDestination(connection)
             progress = None if is_last else _Reporter(daemon).report
-            source = Source(Path(request["source"]), request["source_id"], destination, progress, is_local=False)
+            source = Source(Path(request["source"]), request["source_id"], destination, progress, local_copy=None)
             for number in range(request["rounds"]):
                 began = time.monotonic()
                 scan = await source.scan()

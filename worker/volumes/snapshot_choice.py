@@ -1,6 +1,8 @@
 """Chooses the snapshot to restore. A repository can also have those of other volumes with the same name."""
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
+from itertools import takewhile
 
 from core.clock import SECOND
 from core.model.volumes import LATEST, BackupSnapshot, VolumeJob, volume_id_in
@@ -23,6 +25,29 @@ def choose_snapshot(snapshots: Snapshots, job: VolumeJob) -> BackupSnapshot:
             f"--from {snapshot.id}"
         )
     return snapshot
+
+
+def matching_partner(newest: BackupSnapshot, snapshots: Snapshots, name: str, of_partner: Snapshots) -> BackupSnapshot:
+    """Return the snapshot with the time of the partner's newest one, or else `newest`.
+
+    They differ if the node was lost after it had stored only a part of a backup's volumes.
+    """
+    ends = {item.volume_id: item.at for item in of_partner}.values()
+    own = [item for item in snapshots if item.volume_id == newest.volume_id and item.at <= newest.at]
+    together = takewhile(lambda item: name in item.partners, reversed(own))
+    return next((item for item in together if item.at in ends), newest)
+
+
+def without_partial_backups(by_volume: Mapping[str, Snapshots]) -> dict[str, Snapshots]:
+    """Return each volume's snapshots up to the newest one that its partners have too."""
+    found = dict(by_volume)
+    for volume, snapshots in by_volume.items():
+        if snapshots:
+            newest = snapshots[-1]
+            for name in newest.partners:
+                newest = matching_partner(newest, snapshots, name, by_volume.get(name, ()))
+            found[volume] = [item for item in snapshots if item.at <= newest.at]
+    return found
 
 
 def _with_id(snapshots: Snapshots, wanted: str) -> BackupSnapshot:

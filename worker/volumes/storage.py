@@ -85,8 +85,8 @@ class LocalStorage:
             raise VolumeError(f"this node has no complete copy {copy_id} of volume {name}")
         return copy.at
 
-    async def replace_copy(self, name: str, copy_id: str, by: str) -> None:
-        await self._change(lambda disk: disk.replace(name, copy_id, by))
+    async def replace_copies(self, names: Sequence[str], copy_id: str, by: str) -> None:
+        await self._change(lambda disk: disk.replace(names, copy_id, by))
 
     async def delete_copy(self, name: str, copy_id: str) -> None:
         await self._delete(await self._change(lambda disk: disk.discard(name, copy_id)))

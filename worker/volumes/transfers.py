@@ -2,7 +2,7 @@
 
 import hashlib
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from time import time_ns
@@ -16,31 +16,32 @@ from worker.bulk.messages import Message
 from worker.bulk.port import BulkPort, Peer
 from worker.volumes import rsync
 from worker.volumes.interfaces import Report, RunJob, Storage, VolumeError
+from worker.volumes.job_sets import JobSets, Member
 from worker.volumes.mirror import PointInTimeCopy
 
 PRECOPY_ROUNDS = 3
 NEW_STANDBY = "standby-new"
-"""The id of a standby copy until it is complete."""
+"""The id of a standby copy until it and those of its partners are complete."""
 _COMPLETED_BY = "completed-by"
 """A file beside a copy's data, with a digest of the ticket of the transfer that has completed the copy."""
 
-TakeCopy = Callable[[VolumeJob], AbstractAsyncContextManager[PointInTimeCopy]]
+TakeCopies = Callable[[Sequence[Member]], AbstractAsyncContextManager[Sequence[PointInTimeCopy]]]
 
 log = logger("worker.volumes")
 
 
 class Transfers:
-    """`take_copy` makes the consistent local copy from which a standby copy is sent."""
+    """`take_copies` makes the consistent local copies from which standby copies are sent."""
 
-    def __init__(self, storage: Storage, port: BulkPort, take_copy: TakeCopy) -> None:
+    def __init__(self, storage: Storage, port: BulkPort, take_copies: TakeCopies) -> None:
         self._storage = storage
         self._port = port
-        self._take_copy = take_copy
+        self._take_copies = take_copies
         self.jobs: Mapping[VolumeJobKind, RunJob] = {
             VolumeJobKind.RECEIVE: self._receive,
             VolumeJobKind.PRECOPY: self._precopy,
             VolumeJobKind.FINAL_COPY: self._final_copy,
-            VolumeJobKind.SEND_STANDBY: self._send_standby,
+            VolumeJobKind.SEND_STANDBY: JobSets(self._send_standby).run,
         }
 
     async def _receive(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
@@ -48,8 +49,12 @@ class Transfers:
         await self._storage.pull(job.images)
         with rsync.volume_errors(), self._port.expect(_peer(job)) as sockets:
             report(VolumeJobStatus(is_ready=True))
-            while True:
-                await _Reception(self._storage, job).run(self._port, await sockets.get())
+            try:
+                while True:
+                    await _Reception(self._storage, job).run(self._port, await sockets.get())
+            finally:
+                if job.copy_id == STANDBY:
+                    await self._storage.delete_copy(job.name, NEW_STANDBY)
 
     async def _precopy(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         return await self._send(job, report, await self._storage.folder(job), rounds=PRECOPY_ROUNDS)
@@ -61,9 +66,12 @@ class Transfers:
             await self._check_unused(job.name)
         return status
 
-    async def _send_standby(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
-        async with self._take_copy(job) as copy:
-            return await self._send(job, report, copy.data, at=copy.at)
+    async def _send_standby(self, members: Sequence[Member]) -> list[VolumeJobStatus]:
+        async with self._take_copies(members) as copies:
+            return [
+                await self._send(member.job, member.report, copy.data, at=copy.at)
+                for member, copy in zip(members, copies, strict=True)
+            ]
 
     async def _send(
         self, job: VolumeJob, report: Report, source: Path, *, rounds: int = 1, at: int = 0, is_last: bool = False
@@ -113,9 +121,6 @@ class _Reception:
             if self._is_authenticated:
                 raise
             log.warning("a connection for a volume was refused", volume=self._job.name, reason=error.message)
-        finally:
-            if self._is_standby and self._is_authenticated:
-                await self._storage.delete_copy(self._job.name, NEW_STANDBY)
 
     async def _open(self, _: Message) -> Message:
         """Return the folders for the child; nothing if the copy is complete already."""
@@ -137,7 +142,7 @@ class _Reception:
         if self._is_standby:
             await self._storage.work_folder(name, NEW_STANDBY, CopyKind.STANDBY)
             await self._storage.complete(name, NEW_STANDBY, message["at"])
-            await self._storage.replace_copy(name, STANDBY, by=NEW_STANDBY)
+            await self._storage.replace_copies([name, *self._job.partners], STANDBY, by=NEW_STANDBY)
         else:
             (self._folder / _COMPLETED_BY).write_bytes(self._digest)
             await self._storage.complete(name, self._copy_id, message["at"])

@@ -27,7 +27,7 @@ from manager.queries.bindings import claimants, policy_of, present, users_of
 from manager.queries.nodes import has_feature, hostname_of, is_usable
 from manager.queries.tasks import is_dead
 from manager.state.store import Transaction, View, lookup
-from manager.storage.volumes import advice, homes, runs, transfers
+from manager.storage.volumes import advice, homes, partners, runs, transfers
 
 _MAX_LABELS = 16_000
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{4,64}")
@@ -261,11 +261,14 @@ def _backup(tx: Transaction, request: _Request) -> None:
         raise FailedPrecondition(reason)
     if not volume.has_data or not volume.node_id:
         raise FailedPrecondition(f"volume {name} has no data yet")
-    if not runs.can_run(tx, volume):
-        obstacle = advice.obstacle_of(tx, volume) or "has not prepared it yet"
-        raise FailedPrecondition(advice.on_obstacle(tx, volume, obstacle))
+    others = partners.of_copies(tx, volume, partners.backup_terms)
+    for each in (volume, *others):
+        if not runs.can_run(tx, _idle(tx, each)):
+            obstacle = advice.obstacle_of(tx, each) or "has not prepared it yet"
+            raise FailedPrecondition(advice.on_obstacle(tx, each, obstacle))
     # A backup that is running may lack the latest changes, so this one takes its place.
-    tx.update(replace(volume, backup=runs.started(volume.backup, request.new_id, request.now, is_manual=True)))
+    run = runs.started(volume.backup, request.new_id, request.now, is_manual=True)
+    runs.store(tx, volume, replace(volume, backup=replace(run, partners=partners.names_of(others))), request.now)
 
 
 def _restore(tx: Transaction, request: _Request) -> None:
@@ -282,11 +285,13 @@ def _restore(tx: Transaction, request: _Request) -> None:
     else:
         snapshot, target = _snapshot(tx, source, command)
     volume = _idle(tx, _stored_or_new(tx, command.new_name or command.name, request.new_id))
-    _check_home_is_off(tx, volume, command)
+    others = [_idle(tx, other) for other in partners.of_restore(tx, command)]
+    for each in (volume, *others):
+        _check_home_is_off(tx, each, command)
     if wanted is None and volume.node_id and advice.obstacle_of(tx, volume) in ("", advice.LOST):
         wanted = tx.node(volume.node_id)
     feature = RSYNC if snapshot == STANDBY else RESTIC
-    node = transfers.choose_node(tx, [volume], feature, wanted, prefer=_backup_reader(source))
+    node = transfers.choose_node(tx, [volume, *others], feature, wanted, prefer=_backup_reader(source))
     transfer = VolumeTransfer(
         id=request.new_id,
         to_node=node.id,
@@ -297,6 +302,13 @@ def _restore(tx: Transaction, request: _Request) -> None:
         of_volume=command.name,
         node_is_off=command.node_is_off,
     )
+    _start_restore(tx, volume, transfer)
+    for other in others:
+        matching = partners.matching_copy(tx, command, volume, other)
+        _start_restore(tx, other, replace(transfer, snapshot=matching, of_volume=other.spec.name))
+
+
+def _start_restore(tx: Transaction, volume: Volume, transfer: VolumeTransfer) -> None:
     # `has_data` keeps tasks from starting with an empty volume if the restore fails.
     has_data = volume.has_data or not volume.node_id
     tx.update(replace(volume, transfer=transfer, has_data=has_data, awaits_restore=False))

@@ -23,6 +23,7 @@ from manager.queries.bindings import (
     can_bind,
     claimants,
     leaves_with_drain,
+    moving_together,
     must_be_replaced,
     size_of,
     tasks_using,
@@ -92,6 +93,8 @@ class VolumeKeeper:
             self._task_changed(tx, item, old if isinstance(old, Task) else None, now)
         elif isinstance(item, Volume):
             self._volumes.add(item.id)
+            if item.backup.place or item.standby.place:  # the runs of its partners may wait for it
+                self._volumes.extend(other.id for other in moving_together(tx, item))
             if event.kind is not EventKind.UPDATE or not isinstance(old, Volume) or _binds_otherwise(old, item):
                 self._tasks.extend(task.id for task, _ in tasks_using(tx, item.spec.name) if is_live(task))
                 self._tasks.extend(task.id for task in claimants(tx, item) if is_live(task))
@@ -183,7 +186,7 @@ class VolumeKeeper:
                 self._replace_all(tx, volume, now)
             changed = replace(changed, backup=replace(changed.backup, has_stopped=must_stop))
         if changed != volume:
-            tx.update(changed)
+            runs.store(tx, volume, changed, now)
             return  # the event of this write brings the volume back
         due = (backup_time, check_time, standby_time, kept_until, self._check_transfer(tx, volume, now))
         if times := [time for time in due if time]:

@@ -93,6 +93,8 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
         _job(view, volume.backup.run_id, volume, VolumeJobKind.BACKUP),
         tag=volume.data_tag,
         is_manual=volume.backup.is_manual,
+        partners=volume.backup.partners,
+        run_id=volume.backup.run_id,
         min_keep=min_keep_of(view, volume.backup.place, volume.spec.name),
     )
     if parse_min_keep(job.min_keep) and _is_before_0_5(view, volume.node_id):
@@ -126,6 +128,8 @@ def _copy_jobs(view: View, volume: Volume, run_id: str, to_node: str, kind: Volu
             peer_id=peer.id,
             peer_addr=peer.status.addr,
             ticket=f"{run_id}-{volume.id}",
+            partners=volume.standby.partners if is_standby else (),
+            run_id=run_id,
         )
 
     images = () if is_standby else _images(view, volume)

@@ -20,7 +20,7 @@ from core.model import (
     Volume,
     VolumeRuns,
 )
-from core.settings.volumes import PLACEMENT, SHARING, Policy, own_labels, settings_of
+from core.settings.volumes import PLACEMENT, SHARING, BackupMode, Policy, own_labels, settings_of
 from core.units import format_size
 from manager.queries.bindings import (
     Binding,
@@ -41,12 +41,14 @@ from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.state.store.level import level_of
-from manager.storage.volumes import advice, homes, recovery, transfers
+from manager.storage.volumes import advice, homes, partners, recovery, transfers
 from manager.storage.volumes.placement import WAITS
 from manager.storage.volumes.runs import Plan, is_overdue, why_no_target
 from manager.storage.volumes.transfers import CANCELLED, FAILURE_SHOWN
 
 _OTHER_CLUSTER_SHOWN = 48 * 3600 * SECOND
+LONG_PAUSE = 5 * SECOND
+"""A longer pause (ns) of a backup or standby copy is a problem, because clients begin to time out."""
 _MOST = 20
 """The maximum number of texts about one service."""
 
@@ -103,6 +105,7 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
         yield from _of_shared_repository(volume, now)
     if settings.standby is not None:
         yield from of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
+    yield from _on_long_pauses(volume)
     if volume.removal_error:
         yield f"data of volume {name} could not be deleted: {volume.removal_error}"
 
@@ -115,6 +118,25 @@ def _of_shared_repository(volume: Volume, now: int) -> Iterator[str]:
             f"another cluster also backs up a volume {volume.spec.name} to {volume.backup.place}, and can read this "
             "one's backups. Give each cluster its own URL; this warning ends two days later"
         )
+
+
+def _on_long_pauses(volume: Volume) -> Iterator[str]:
+    name, settings = volume.spec.name, settings_of(volume.labels)
+    remedy = f"Reduce the load on {volume.hostname}, keep its volumes on XFS or btrfs"
+    if settings.backup and settings.backup_mode is BackupMode.PAUSE and _has_paused_long(volume.backup):
+        yield (
+            f"the last backup of volume {name} paused its tasks for {volume.backup.pause / SECOND:.0f} s. {remedy}, or "
+            f"back up a dump: `pyswarm volume update {name} --backup-mode live --backup-before COMMAND`"
+        )
+    if settings.standby and _has_paused_long(volume.standby):
+        yield (
+            f"the last standby copy of volume {name} paused its tasks for {volume.standby.pause / SECOND:.0f} s. "
+            f"{remedy}, or use the database's own replication"
+        )
+
+
+def _has_paused_long(runs: VolumeRuns) -> bool:
+    return runs.pause > LONG_PAUSE and not runs.error  # a failure has its own text
 
 
 def _on_left(view: View, volume: Volume) -> str:
@@ -261,12 +283,33 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
     if level_of(view) < LEVEL_0_3:
         return ["volumes do not stay with their tasks until all managers have this version of pyswarm"]
     found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
+    found += _on_separate_copies(view, service)
     if starts_first(view, service) and (names := exclusive_volumes(view, service)):
         found.append(
             f"updates stop the old task first, because two tasks would write to volume {names[0]}. If that is safe, "
             f"give the volume the label {SHARING}=all"
         )
     return found
+
+
+def _on_separate_copies(view: View, service: Service) -> Iterator[str]:
+    """Yield a warning if settings keep the volumes that the service writes from being copied in one pause."""
+    settings = {
+        mounted.name: settings_of(_effective_labels(mounted, view.named(Volume, mounted.name)))
+        for mounted in mounted_by(service, 1)
+        if not mounted.is_read_only
+    }
+    kinds = (
+        ("backups", partners.backup_terms, "backup target, schedule and mode"),
+        ("standby copies", partners.standby_terms, "standby node"),
+    )
+    for copies, terms, wanted in kinds:
+        names = sorted(name for name in settings if terms(settings[name]) is not None)
+        if any(terms(settings[name]) != terms(settings[names[0]]) for name in names):
+            yield (
+                f"the {copies} of the volumes {', '.join(names)} are made at different moments, so they may not fit "
+                f"together. If they belong to one database, give them the same {wanted}"
+            )
 
 
 def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:

@@ -1,6 +1,8 @@
 """Schedules backups and standby copies, and records their results."""
 
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from operator import attrgetter
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
@@ -24,19 +26,27 @@ from manager.queries.bindings import claimants
 from manager.queries.nodes import hostname_of, is_usable, must_leave, name_of_node
 from manager.queries.tasks import is_live
 from manager.queries.teams import is_open_to
-from manager.state.store import View, lookup
-from manager.storage.volumes import advice
+from manager.state.store import Transaction, View, lookup
+from manager.storage.volumes import advice, partners
 from manager.storage.volumes.homes import OTHER_COPY, is_missing
 from manager.storage.volumes.transfers import choose_node, is_busy, missing_feature, other_users, status_of
 
 FIRST_RETRY = 30 * SECOND
-"""The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
+"""The delay (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
+_BACKOFF_AFTER_PAUSE = 10
+"""The delay grows by this factor instead if the failed run has paused or stopped the containers."""
+_REST_PER_PAUSE = 100
+_LONGEST_REST = 3600 * SECOND
+"""After a failed run, the containers run for _REST_PER_PAUSE times its pause, up to this time (ns)."""
 _DEADLINE = parse_duration(DEFAULT_DEADLINE)
 _SHORTEST_GRACE = 60 * SECOND
 _CLOCK_TOLERANCE = 60 * SECOND
 """A copy has its time from the home's clock. It counts for a scheduled time that is up to this much (ns) later."""
 
 Plan = BackupPlan | StandbyPlan
+_RunsOf = Callable[[Volume], VolumeRuns]
+_BACKUP: _RunsOf = attrgetter("backup")
+_STANDBY: _RunsOf = attrgetter("standby")
 
 
 def is_overdue(runs: VolumeRuns, plan: Plan, now: int) -> bool:
@@ -77,23 +87,79 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     plan, runs = settings_of(volume.labels).backup, volume.backup
     if plan is None or not volume.has_data or volume.removed:
         return replace(volume, backup=_disabled(runs)), None
-    if runs.place != plan.target:
-        volume, runs = replace(volume, snapshots=()), VolumeRuns(place=plan.target)
-    runs = with_schedule(runs, plan, now)
+    volume = _with_plan(volume, now)
+    runs = volume.backup
     if runs.run_id:
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
             volume = replace(volume, snapshots=status.snapshots[-MAX_SNAPSHOTS:])
         if status.is_ready and (error := _why_no_stop(view, volume)):
             status = VolumeJobStatus(is_done=True, error=error)
-        runs = _continued(view, volume, runs, status, now)
+        runs = _continued(view, volume, runs, _with_partners(view, volume, _BACKUP, status), now)
     due = _due_time(view, volume, runs, plan, now)
     if due is not None and due <= now:
-        runs = started(runs, ids(), now)
+        others = partners.of_copies(view, volume, partners.backup_terms)
+        if not _are_ready(view, others, _BACKUP):
+            return replace(volume, backup=runs), None
+        runs = replace(started(runs, ids(), now), partners=partners.names_of(others))
         if error := why_no_backup(view, volume, plan.target):
             runs = finished(runs, VolumeJobStatus(error=error), now)
         due = _due_time(view, volume, runs, plan, now)
     return replace(volume, backup=runs), due
+
+
+def _with_plan(volume: Volume, now: int) -> Volume:
+    """Return the volume with the target and the schedule of its backup plan, which must exist."""
+    plan = settings_of(volume.labels).backup
+    assert plan is not None
+    if volume.backup.place != plan.target:
+        volume = replace(volume, snapshots=(), backup=VolumeRuns(place=plan.target))
+    return replace(volume, backup=with_schedule(volume.backup, plan, now))
+
+
+def store(tx: Transaction, old: Volume, volume: Volume, now: int) -> None:
+    """Store the volume. If a backup or standby copy has started since `old`, also start it for the partners."""
+    tx.update(volume)
+    backup, standby = volume.backup, volume.standby
+    if backup.run_id not in ("", old.backup.run_id):
+        for other in _named(tx, backup.partners):
+            planned = _with_plan(other, now)
+            tx.update(replace(planned, backup=_joined(planned, volume, _BACKUP)))
+    if standby.run_id not in ("", old.standby.run_id):
+        for other in _named(tx, standby.partners):
+            runs = _enabled(_joined(other, volume, _STANDBY), now)
+            tx.update(replace(other, standby=_on_node(runs, standby.place, standby.hostname)))
+
+
+def _joined(volume: Volume, first: Volume, runs_of: _RunsOf) -> VolumeRuns:
+    """Return the volume's runs with the run that its partner `first` has started."""
+    run = runs_of(first)
+    names = {first.spec.name, *run.partners} - {volume.spec.name}
+    runs = started(runs_of(volume), run.run_id, run.started_at, is_manual=run.is_manual)
+    return replace(runs, partners=tuple(sorted(names)))
+
+
+def _named(view: View, names: Sequence[str]) -> list[Volume]:
+    return [volume for name in names if (volume := view.named(Volume, name)) is not None]
+
+
+def _are_ready(view: View, volumes: Sequence[Volume], runs_of: _RunsOf) -> bool:
+    return all(can_run(view, volume) and not runs_of(volume).run_id for volume in volumes)
+
+
+def _with_partners(view: View, volume: Volume, runs_of: _RunsOf, status: VolumeJobStatus) -> VolumeJobStatus:
+    """Return the status of the volume's run, or a failure if a partner has left the run without success."""
+    own = runs_of(volume)
+    if status.is_done or is_busy(volume):
+        return status
+    for name in own.partners:
+        other = runs_of(view.named(Volume, name) or Volume())
+        has_finished = not other.run_id and own.started_at == other.started_at <= other.finished_at
+        if has_finished and other.error:
+            return replace(status, is_done=True, error=other.error, pause=other.pause)
+        if not has_finished and other.run_id != own.run_id:
+            return replace(status, is_done=True, error=f"the copy of volume {name} in the same run was cancelled")
+    return status
 
 
 def with_schedule(runs: VolumeRuns, plan: BackupPlan, now: int) -> VolumeRuns:
@@ -143,33 +209,45 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         if must_leave(view.node(runs.place)):
             error = f"{name_of_node(view, runs.place, runs.hostname)} is down, drained or removed"
         if error and not (status.is_done and not status.error):
-            status = VolumeJobStatus(is_done=True, error=error)
-        runs = _continued(view, volume, runs, status, now)
+            status = VolumeJobStatus(is_done=True, error=error, pause=status.pause)
+        runs = _continued(view, volume, runs, _with_partners(view, volume, _STANDBY, status), now)
     due = _due_time(view, volume, runs, plan, now)
     if due is not None and due <= now:
+        others = partners.of_copies(view, volume, partners.standby_terms)
+        if not _are_ready(view, others, _STANDBY):
+            return replace(volume, standby=runs), None
         runs = started(runs, ids(), now)
         try:
-            node = _standby_node(view, volume, plan)
-            data_at = runs.data_at if node.id == runs.place else 0
-            runs = replace(runs, place=node.id, hostname=hostname_of(node), data_at=data_at)
+            node = _standby_node(view, volume, others, plan)
+            names = partners.names_of(others) if partners.is_supported(view, node) else ()
+            runs = replace(_on_node(runs, node.id, hostname_of(node)), partners=names)
         except PyswarmError as refusal:
             runs = finished(runs, VolumeJobStatus(error=refusal.message), now)
         due = _due_time(view, volume, runs, plan, now)
     return replace(volume, standby=runs), due
 
 
-def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
+def _on_node(runs: VolumeRuns, node_id: str, hostname: str) -> VolumeRuns:
+    data_at = runs.data_at if node_id == runs.place else 0
+    return replace(runs, place=node_id, hostname=hostname, data_at=data_at)
+
+
+def _standby_node(view: View, volume: Volume, others: Sequence[Volume], plan: StandbyPlan) -> Node:
     """Return the node for the next standby copy. Raises PyswarmError with the reason if there is none."""
     name = volume.spec.name
     home = view.node(volume.node_id)
     if home is not None and (lacks := missing_feature(home, RSYNC)):
         raise FailedPrecondition(f"{volume.hostname} cannot send it: {lacks}")
-    if volume.left is not None and volume.left.reason != OTHER_COPY and advice.standby_copies(view, name):
-        raise FailedPrecondition("the volume has started without its data, so the copy of that data is not replaced")
+    volumes = [volume, *others]
+    for each in volumes:
+        if each.left is not None and each.left.reason != OTHER_COPY and advice.standby_copies(view, each.spec.name):
+            raise FailedPrecondition(
+                f"volume {each.spec.name} has started without its data, so the copy of that data is not replaced"
+            )
     wanted = lookup(view, Node, plan.node) if plan.node else None
-    node = wanted or _last_standby_node(view, volume)
+    node = wanted or _last_standby_node(view, volumes)
     if node is None or not is_open_to(view, name, node):
-        return choose_node(view, [volume], RSYNC, wanted, exclude=volume.node_id)
+        return choose_node(view, volumes, RSYNC, wanted, exclude=volume.node_id)
     if node is home:
         raise FailedPrecondition(f"the standby node {plan.node} is the volume's home: choose another node")
     obstacle = "it is down or drained" if must_leave(node) else missing_feature(node, RSYNC)
@@ -178,11 +256,12 @@ def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
     return node
 
 
-def _last_standby_node(view: View, volume: Volume) -> Node | None:
-    """Return the node of the last standby copy, unless it is unusable or has become the home."""
-    node = view.node(volume.standby.place)
-    if is_usable(node) and volume.standby.place != volume.node_id:
-        return node
+def _last_standby_node(view: View, volumes: Sequence[Volume]) -> Node | None:
+    """Return the first node of the volumes' last standby copies that is usable, and has not become the home."""
+    for volume in volumes:
+        node = view.node(volume.standby.place)
+        if is_usable(node) and volume.standby.place != volume.node_id:
+            return node
     return None
 
 
@@ -213,7 +292,9 @@ def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobSt
 def finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
     failures = runs.failures + 1 if status.error else 0
     data_at = max(runs.data_at, status.data_at)
-    return replace(runs, run_id="", finished_at=now, error=status.error, failures=failures, data_at=data_at)
+    return replace(
+        runs, run_id="", finished_at=now, error=status.error, failures=failures, data_at=data_at, pause=status.pause
+    )
 
 
 def can_run(view: View, volume: Volume) -> bool:
@@ -244,6 +325,9 @@ def due_time(runs: VolumeRuns, plan: Plan, now: int) -> int:
     if runs.finished_at < runs.started_at:  # a move or restore has interrupted the last run
         return 0
     if runs.failures:
-        retry = runs.finished_at + (FIRST_RETRY << min(runs.failures - 1, 20))
-        return min(retry, scheduled or runs.finished_at + plan.every)
+        factor = _BACKOFF_AFTER_PAUSE if runs.pause else 2
+        retry: int = runs.finished_at + FIRST_RETRY * factor ** min(runs.failures - 1, 20)
+        regular = scheduled or runs.finished_at + plan.every
+        rested = runs.finished_at + min(runs.pause * _REST_PER_PAUSE, _LONGEST_REST)
+        return max(min(retry, regular), rested)
     return scheduled or runs.started_at + plan.every

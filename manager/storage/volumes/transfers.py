@@ -246,21 +246,29 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
             return
     elif not all(progress_of(tx, volume).is_done for volume in volumes):
         return
-    elif not transfer.is_move:
-        result = progress_of(tx, volumes[0])
-        restored_id = result.snapshots[0].id if result.snapshots else ""
-        transfer = replace(transfer, data_at=result.data_at, restored_id=restored_id)
+    elif not transfer.is_move and len({progress_of(tx, volume).data_at for volume in volumes}) > 1:
+        fail(tx, transfer, "the volumes' copies are of different times: try again, or choose a backup with --from", now)
+        return
     step = TransferStep(transfer.step + 1)
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE
     for volume in volumes:
         arrived = _arrived(tx, volume, transfer) if step is TransferStep.DONE else volume
-        tx.update(replace(arrived, transfer=replace(transfer, step=step, step_at=now)))
+        own = volume.transfer or transfer
+        if own.step is TransferStep.COPYING and not own.is_move:
+            own = _with_result(own, progress_of(tx, volume))
+        tx.update(replace(arrived, transfer=replace(own, step=step, step_at=now)))
+
+
+def _with_result(restore: VolumeTransfer, result: VolumeJobStatus) -> VolumeTransfer:
+    restored_id = result.snapshots[0].id if result.snapshots else ""
+    return replace(restore, data_at=result.data_at, restored_id=restored_id)
 
 
 def fail(tx: Transaction, transfer: VolumeTransfer, error: str, now: int) -> None:
     for volume in members_of(tx, transfer):
-        tx.update(replace(volume, transfer=replace(transfer, step=TransferStep.FAILED, step_at=now, error=error)))
+        own = volume.transfer or transfer
+        tx.update(replace(volume, transfer=replace(own, step=TransferStep.FAILED, step_at=now, error=error)))
 
 
 def protect_writes_of(tx: Transaction, service: Service, task: Task, now: int) -> list[str]:

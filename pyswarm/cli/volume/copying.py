@@ -5,8 +5,10 @@ from functools import partial
 
 import click
 
+from core.levels import LEVEL_0_5
+from core.model.volumes import STANDBY
 from core.settings.volumes import BackupState
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import (
@@ -23,7 +25,7 @@ from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago
 from pyswarm.client.lookups import resolve_node
-from pyswarm.client.texts.volumes import restored_data, set_aside
+from pyswarm.client.texts.volumes import pause_of, restored_data, set_aside
 from pyswarm.common import api
 
 _BACKUP_RESULTS: dict[str, str] = {
@@ -79,6 +81,13 @@ def backup(client: Client, name: str, detach: bool) -> None:
     state = volume["Backup"].get("Check", {}).get("State", "")
     result = _BACKUP_RESULTS.get(state, "is backed up")
     print_text(f"{name} {result}. `pyswarm volume backups {name}` lists the snapshots.")
+    if pause := pause_of(volume["Backup"]):
+        print_text(f"Its containers were paused for {pause}.")
+    print_warnings(
+        f"its tasks also use {other}, which is backed up at other moments. One pause for both needs the same backup "
+        "target, schedule and mode, and pyswarm 0.5 on their node and on all managers"
+        for other in volume["Backup"].get("Apart", ())
+    )
     print_problems([volume])
     if state == BackupState.UNREADABLE:
         raise click.exceptions.Exit(1)
@@ -87,7 +96,7 @@ def backup(client: Client, name: str, detach: bool) -> None:
 @command(
     "restore",
     "Restore a volume from a backup or from its standby copy. Its tasks then restart with the restored data. The "
-    "present data is set aside, not deleted.",
+    "present data is set aside, not deleted. Volumes that were copied in the same pause are restored with it.",
 )
 @volume_argument
 @_to_option(help="The node for the restored data (default: a node that can run the tasks).")
@@ -108,26 +117,41 @@ def backup(client: Client, name: str, detach: bool) -> None:
 @click.option(
     "--as", "new_name", default="", metavar="NAME", help="Restore into a new volume, and leave VOLUME unchanged."
 )
+@click.option("--alone", is_flag=True, help="Do not restore the volumes that were copied in the same pause.")
 @node_is_off_option
 @_detach_option
 @click.pass_obj
 def restore(
-    client: Client, name: str, node: str, snapshot: str, target: str, new_name: str, node_is_off: bool, detach: bool
+    client: Client,
+    name: str,
+    node: str,
+    snapshot: str,
+    target: str,
+    new_name: str,
+    alone: bool,
+    node_is_off: bool,
+    detach: bool,
 ) -> None:
     before = None if new_name else find_volume(client, name)
     fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off}
+    if alone and client.feature_level() >= LEVEL_0_5:  # earlier versions always restore one volume
+        fields["Alone"] = True
     started = send(client, name, "restore", Node=resolve_node(client, node), **fields)
-    restored = f"{name} as {new_name}" if new_name else name
+    names = [started["Name"], *started["Transfer"].get("Partners", ())]
+    restored = f"{name} as {new_name}" if new_name else " and ".join(names)
     destination = started["Transfer"]["Hostname"]
     print_text(f"Restoring {restored} on {destination}")
+    _warn_of_others(started, snapshot, names)
     if detach:
         if not (snapshot or target):
             _print_newest_backup(read_volume(client, name))
         return
     try:
-        wait_for_volume(client, started["Name"], partial(transfer_report, started))
+        for each in names:
+            wait_for_volume(client, each, partial(transfer_report, {**started, "Name": each}))
     except click.ClickException:
-        _dismiss_failure(client, started)
+        for each in names:
+            _dismiss_failure(client, {**started, "Name": each})
         raise
     when = restored_data(read_volume(client, started["Name"]).get("Transfer", started["Transfer"]), time.time())
     result = f"Restored {restored} on {destination}{when}."
@@ -148,6 +172,17 @@ def _print_newest_backup(volume: api.Volume) -> None:
     if own:
         age = ago(own[-1]["At"], time.time()).lower()
         print_text(f"Its newest known backup is snapshot {own[-1]['ID']}, made {age}.")
+
+
+def _warn_of_others(volume: api.Volume, snapshot: str, restored: list[str]) -> None:
+    """Warn of the volumes of the same tasks that have copies too, but keep their present data."""
+    runs = volume.get("Standby") if snapshot.lower() == STANDBY else volume.get("Backup")
+    others = [*runs.get("Partners", ()), *runs.get("Apart", ())] if runs else []
+    print_warnings(
+        f"{other} keeps its present data, which may not fit the restored data of {volume['Name']}"
+        for other in others
+        if other not in restored
+    )
 
 
 def _dismiss_failure(client: Client, started: api.Volume) -> None:

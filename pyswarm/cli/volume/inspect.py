@@ -13,7 +13,7 @@ from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.cli.volume.calls import read_volume, volumes_argument
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago, local_time
-from pyswarm.client.texts.volumes import readability_of, status_of
+from pyswarm.client.texts.volumes import pause_of, readability_of, status_of
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 
@@ -76,6 +76,10 @@ def _runs(runs: api.Backup | api.Standby, now: float) -> Iterator[str]:
         yield f" Every:\t\t{format_duration(runs['Every'])}"
     at = runs.get("DataAt")
     yield f" Newest copy:\t{f'{local_time(at)} ({ago(at, now).lower()})' if at else 'none yet'}"
+    if pause := pause_of(runs):
+        yield f" Last pause:\t{pause}"
+    if "Apart" in runs:
+        yield f" Copied apart:\t{', '.join(runs['Apart'])}"
     if "Check" in runs:
         yield f" Readable:\t{readability_of(runs['Check'])}"
     if runs["Running"]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from core.clock import SECOND
 from core.settings.volumes import BackupState
 from core.words import shortened
 from pyswarm.client.formatting import ago, local_time
@@ -71,6 +72,16 @@ def flaw_of_copy(runs: api.Runs) -> str:
         UNCHECKED: state == BackupState.UNCHECKED,
     }
     return next((text for text, applies in flaws.items() if applies), "")
+
+
+def pause_of(runs: api.Runs | None) -> str:
+    """Return the length of the latest run's pause, and the volumes that shared it; empty if there was none."""
+    if runs is None or "Pause" not in runs:
+        return ""
+    length = f"{runs['Pause'] / SECOND:.2f} s"
+    if "Partners" in runs:
+        return f"{length}, shared with {', '.join(runs['Partners'])}"
+    return length
 
 
 def readability_of(check: api.BackupCheck) -> str:

@@ -18,6 +18,8 @@ class Transfer(TypedDict):
     DataAt: NotRequired[str]
     Snapshot: NotRequired[str]
     Installing: bool
+    Partners: NotRequired[list[str]]
+    """The other volumes of a transfer in progress."""
     Error: str
 
 
@@ -37,6 +39,12 @@ class Runs(TypedDict):
     DataAt: NotRequired[str]
     Error: str
     Overdue: bool
+    Pause: NotRequired[int]
+    """How long (ns) the latest run has paused or stopped the containers."""
+    Partners: NotRequired[list[str]]
+    """The other volumes that the latest run copies in the same pause."""
+    Apart: NotRequired[list[str]]
+    """The other volumes of its tasks that are copied at other moments."""
     Check: NotRequired[BackupCheck]
     """Only for backups."""
 

@@ -18,6 +18,7 @@ _OF_RUNS = {
     "interval_seconds": "Interval of the volume's {}",
     "failures": "How often in a row the {} has failed",
     "overdue": "Whether the {} is overdue",
+    "pause_seconds": "How long the latest {} has paused or stopped the containers",
 }
 HELP = {
     "home_up": "Whether the node with the volume's data is ready",
@@ -82,3 +83,4 @@ def _values(view: View, volume: Volume, now: int) -> Iterator[tuple[str, float]]
             yield f"{kind}_interval_seconds", interval_at(plan, now) / SECOND
             yield f"{kind}_failures", runs.failures
             yield f"{kind}_overdue", is_overdue(runs, plan, now)
+            yield f"{kind}_pause_seconds", runs.pause / SECOND

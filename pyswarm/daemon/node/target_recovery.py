@@ -26,6 +26,7 @@ from worker.volumes import local_copy, trees
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
+from worker.volumes.snapshot_choice import without_partial_backups
 
 _CONTACT_SECONDS = 5.0
 _READS_AT_ONCE = 4
@@ -122,7 +123,10 @@ async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repo
     volumes = sorted((item for item in contents.store.all(Volume) if not item.removed), key=lambda item: item.spec.name)
     answers = await asyncio.gather(*(_answers(addr, root) for addr in contents.managers))
     answering = [addr for addr, answer in zip(contents.managers, answers, strict=True) if answer]
-    return RecoveryPlan(chosen[-1], contents.store, await asyncio.gather(*map(backup_of, volumes)), answering)
+    backups = await asyncio.gather(*map(backup_of, volumes))
+    complete = without_partial_backups({item.volume.spec.name: item.snapshots for item in backups})
+    backups = [VolumeBackup(item.volume, complete[item.volume.spec.name], item.error) for item in backups]
+    return RecoveryPlan(chosen[-1], contents.store, backups, answering)
 
 
 def _newest_of_each(found: list[BackupSnapshot]) -> list[BackupSnapshot]:

@@ -8,7 +8,7 @@ from core.clock import WallClock
 from core.faults import keep_all_running
 from core.model import Task, VolumeJobKind, VolumeOrders
 from core.settings.paths import PATHS
-from core.settings.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
+from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.backend import Backend
@@ -57,7 +57,8 @@ class VolumeServices:
 
     @property
     def features(self) -> tuple[str, ...]:
-        return (HOMES, PATHS, BACKUP_CHECKS, *(program for program in (RSYNC, RESTIC) if shutil.which(program)))
+        programs = filter(shutil.which, (RSYNC, RESTIC))
+        return (HOMES, PATHS, BACKUP_CHECKS, PARTNERS, *programs)
 
     def offer(self, orders: VolumeOrders, send: Send) -> None:
         self._paths.offer(orders.paths, send)

@@ -24,7 +24,7 @@ from core.settings.volumes import BackupPlan, StandbyPlan, settings_of
 from manager.queries import bindings
 from manager.queries.nodes import name_of_node
 from manager.state.store import View
-from manager.storage.volumes import problems, transfers
+from manager.storage.volumes import partners, problems, transfers
 from manager.storage.volumes.homes import backup_state
 from manager.storage.volumes.runs import Plan, backup_status, interval_at, is_overdue, next_time
 from pyswarm.common import api
@@ -44,7 +44,7 @@ _KEYS: Mapping[VolumeAction, tuple[str, ...]] = {
     VolumeAction.MOVE: ("Node",),
     VolumeAction.CANCEL: (),
     VolumeAction.BACKUP: (),
-    VolumeAction.RESTORE: ("Node", "Snapshot", "Target", "NewName", "NodeIsOff"),
+    VolumeAction.RESTORE: ("Node", "Snapshot", "Target", "NewName", "NodeIsOff", "Alone"),
 }
 
 
@@ -63,6 +63,7 @@ def read_command(action: VolumeAction, name: str, body: object) -> VolumeCommand
         target=fields.text("Target"),
         new_name=fields.text("NewName"),
         node_is_off=fields.flag("NodeIsOff"),
+        alone=fields.flag("Alone"),
     )
 
 
@@ -125,6 +126,7 @@ def _show_snapshots(volume: Volume) -> Iterator[api.Snapshot]:
 
 def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.Transfer:
     progress, is_installing = transfers.progress_of(view, volume), transfers.is_installing(volume)
+    members = transfers.members_of(view, transfer) if transfer.is_active else []
     return {
         "ID": transfer.id,
         "Kind": "move" if transfer.is_move else "restore",
@@ -135,6 +137,7 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.
         **omit_zero(StartedAt=optional_time(transfer.started_at), DataAt=optional_time(transfer.data_at)),
         **omit_zero(Snapshot=transfer.restored_id),
         "Installing": is_installing,
+        **omit_zero(Partners=sorted(item.spec.name for item in members if item.id != volume.id)),
         "Error": transfers.install_error(view, volume) if is_installing else transfer.error,
     }
 
@@ -145,8 +148,12 @@ def _show_schedules(view: View, volume: Volume, now: int) -> api.Schedules:
     shown = api.Schedules()
     if settings.backup is not None or volume.backup.place:
         shown["Backup"] = _show_backup(view, volume, settings.backup, now)
+        if apart := partners.copied_apart(view, volume, volume.backup, partners.backup_terms):
+            shown["Backup"]["Apart"] = apart
     if settings.standby is not None or volume.standby.place:
         shown["Standby"] = _show_standby(view, volume, settings.standby, now)
+        if apart := partners.copied_apart(view, volume, volume.standby, partners.standby_terms):
+            shown["Standby"]["Apart"] = apart
     return shown
 
 
@@ -197,6 +204,8 @@ def _show_runs(runs: VolumeRuns, plan: Plan | None, now: int) -> api.Runs:
             StartedAt=optional_time(runs.started_at),
             FinishedAt=optional_time(runs.finished_at),
             DataAt=optional_time(runs.data_at),
+            Pause=runs.pause,
+            Partners=list(runs.partners),
         ),
         "Error": runs.error,
         "Overdue": plan is not None and is_overdue(runs, plan, now),

@@ -4,7 +4,7 @@ import shlex
 
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
-from pyswarm.client.texts.volumes import readability_of, snapshot_notes
+from pyswarm.client.texts.volumes import pause_of, readability_of, snapshot_notes
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -73,9 +73,11 @@ def _facts(cluster: Cluster, volume: api.Volume) -> list[View]:
         Backups=backup and _schedule(backup, backup["Target"]),
         Next_backup=zoned_time(backup["NextAt"], backup["Timezone"]) if backup and "NextAt" in backup else "",
         Last_backup=show_runs(backup),
+        Backup_pause=pause_of(backup),
         Readable=readability_of(backup["Check"]) if backup and "Check" in backup else "",
         Standby=standby and _schedule(standby, standby["Hostname"]),
         Last_copy=show_runs(standby),
+        Standby_pause=pause_of(standby),
     )
 
 

@@ -427,3 +427,25 @@ async def test_failed_restore_that_nobody_waits_for_is_listed_until_it_is_cancel
     assert cells(await pyswarm("volume", "ls"))[-1][::7] == ["typo", "restore failed"]
     assert (await pyswarm("volume", "move", "typo", "--cancel")).stdout == "Cancelled. Nothing was restored.\n"
     assert (await pyswarm("volume", "ls", "-q")).stdout == "shop_data\n"
+
+
+async def test_volumes_of_one_task_are_backed_up_and_restored_with_one_command(pyswarm, nodes):
+    await pyswarm("service", "update", "--detach", "--mount-add", "source=wal,target=/wal", "shop_db")
+    await add_backups(pyswarm)
+    await pyswarm("volume", "update", "wal", "--backup", "nas every=2h")
+    await nodes.follow_orders(3)
+    assert "also use wal, which is backed up at other moments" in (await nodes.run("volume backup shop_data")).stderr
+
+    await pyswarm("volume", "update", "wal", "--backup", "nas every=1h")
+    backup = await nodes.run("volume backup shop_data", pause=40_000_000)
+    assert "were paused for 0.04 s, shared with wal." in backup.stdout
+    assert (
+        "Last pause:\t0.04 s, shared with shop_data" in (await pyswarm("volume", "inspect", "--pretty", "wal")).stdout
+    )
+    both = await nodes.run("volume restore shop_data")
+    assert "Restored shop_data and wal on w1" in both.stdout
+    assert "without the present data of volume wal" in both.stderr
+    assert "keeps its present data" not in both.stderr
+    alone = await nodes.run("volume restore shop_data --alone")
+    assert "Restored shop_data on w1" in alone.stdout
+    assert "wal keeps its present data" in alone.stderr

@@ -3,20 +3,22 @@
 import asyncio
 import os
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 
-from core.model import CopyKind, TaskState
+from core.model import CopyKind, TaskState, VolumeJob
 from core.model.volumes import INCOMING, STANDBY
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE
 from tests.e2e.volumes.backup_node import BackupNode, backup_node_on, is_of_one_moment
 from tests.e2e.volumes.volume_node import task_on
 from tests.support.servers.engine import engine
-from tests.support.servers.repositories import start_restic
+from tests.support.servers.repositories import new_repository, start_restic
 from tests.support.waiting import eventually
 from worker.volumes import mirror
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.mirror import MIRROR
+from worker.volumes.restic import Repository
 
 __all__ = ["engine"]
 pytestmark = pytest.mark.lab
@@ -67,8 +69,8 @@ async def test_backup_in_the_mode_stop_holds_the_next_task_until_the_copy_is_mad
 
 
 async def test_pause_that_is_too_long_fails_with_advice(home, monkeypatch):
-    monkeypatch.setattr(mirror, "LONGEST_PAUSE", 0.05)
-    with pytest.raises(VolumeError, match=r"within a pause of 0\.05 s.*backup-mode to `stop`"):
+    monkeypatch.setattr(mirror, "LONGEST_PAUSE", 0.001)
+    with pytest.raises(VolumeError, match=r"within a pause of 0\.001 s.*backup-mode to `stop`"):
         await home.back_up()
     assert home.status() == "running"
 
@@ -93,3 +95,40 @@ async def test_snapshot_of_other_files_is_refused(home, tmp_path):
     with pytest.raises(VolumeError, match="is not a backup of a volume"):
         await home.restore()
     assert not await home.node.storage.on_disk(lambda disk: disk.copy_folder("trial", INCOMING).exists())
+
+
+@pytest.fixture
+async def partners(home, tmp_path) -> list[VolumeJob]:
+    """Return the jobs for the node's volume and for a second one, with `keep=1`."""
+    wal = replace(home.order, volume_id="wal", name=f"wal-{home.order.name}")
+    await home.node.order(home.order, wal)
+    common = replace(home.job, run_id="run", labels={BACKUP: "target keep=1"})
+    home.job = replace(common, partners=(wal.name,))
+    url = new_repository(tmp_path / wal.name)
+    return [home.job, replace(common, volume_id="wal", name=wal.name, repository=url, partners=(common.name,))]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("is_lost", [False, True], ids=["upload fails", "node is lost"])
+async def test_backup_that_stores_only_one_of_two_volumes_is_not_restored(home, partners, monkeypatch, is_lost):
+    def back_up():
+        return asyncio.gather(*(home.backups.back_up(job, home.reports.append) for job in partners))
+
+    first, second = await back_up()
+    assert first.snapshots[0].at == second.snapshots[0].at
+    assert len({report.pause for report in home.reports} - {0}) == 1
+    upload = Repository.back_up
+
+    async def fail_for_wal(repository, folder, *arguments, **options):
+        if partners[1].name in folder.parts:
+            raise asyncio.CancelledError if is_lost else VolumeError("no space")
+        return await upload(repository, folder, *arguments, **options)
+
+    monkeypatch.setattr(Repository, "back_up", fail_for_wal)
+    with pytest.raises(VolumeError):
+        await back_up()
+    stored = await Repository(home.job.repository, home.job.credentials, home.data.parent / "cache").snapshots()
+    assert len(stored) == (2 if is_lost else 1)
+    home.job = replace(home.job, data_at=stored[-1].at, without_lock=True)  # as after `pyswarm recover`
+    _, restored = await home.restore()
+    assert restored.data_at == second.snapshots[0].at

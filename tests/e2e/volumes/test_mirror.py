@@ -15,6 +15,7 @@ from tests.support.data.file_trees import mounted
 from tests.support.servers.engine import PrivateEngine
 from worker.volumes import local_copy
 from worker.volumes.interfaces import VolumeError
+from worker.volumes.job_sets import Member
 from worker.volumes.mirror import MIRROR
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -42,7 +43,7 @@ def fill(path: Path, share: float) -> None:
 async def test_reflinks_need_no_space_for_a_second_copy(small_engine, tmp_path):
     async with backup_node_on(small_engine, tmp_path) as home:
         fill(home.data / "in-between", 0.6)
-        async with home.mirrors.paused(home.job) as copy:
+        async with home.mirrors.paused([Member(home.job, home.reports.append)]) as (copy,):
             assert is_of_one_moment(copy.data)
             assert (copy.data / "in-between").read_bytes() == (home.data / "in-between").read_bytes()
         assert await home.node.storage.complete_folder(home.job.name, MIRROR) is None

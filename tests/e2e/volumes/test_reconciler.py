@@ -320,7 +320,7 @@ async def test_unneeded_mirror_and_abandoned_copy_are_deleted_but_a_standby_copy
     await node.add_copy(home.name, "mirror", CopyKind.MIRROR, "rows")
     await node.add_copy(home.name, STANDBY, CopyKind.STANDBY, "old rows")
     await node.add_copy(home.name, "next", CopyKind.STANDBY, "new rows")
-    await node.storage.replace_copy(home.name, STANDBY, by="next")
+    await node.storage.replace_copies([home.name], STANDBY, by="next")
     await node.storage.work_folder(home.name, INCOMING, CopyKind.INCOMING)
     assert [copy.id for copy in (await node.order(mirrored)).copies_of(home.name)] == [INCOMING, "mirror", STANDBY]
     completed_at = node.clock.now()

@@ -30,6 +30,15 @@ from worker.volumes.rsync_files import TIME_RESOLUTION
 
 pytestmark = pytest.mark.lab
 
+COPY = """
+import asyncio, sys
+from worker.volumes import rsync
+async def copy():
+    async with rsync.copying(*sys.argv[1:]) as copier:
+        await copier.round()
+asyncio.run(copy())
+"""
+
 
 class Folders:
     def __init__(self, disk: Path) -> None:
@@ -38,7 +47,8 @@ class Folders:
         self.copy.mkdir()
 
     async def round(self, source_id: str = "volume/1", is_last: bool = False) -> None:
-        await rsync.copy_round(self.source, self.copy, source_id, is_last=is_last)
+        async with rsync.copying(self.source, self.copy, source_id) as copier:
+            await copier.round(is_last=is_last)
 
     async def first_round(self) -> None:
         """Copy the files when they are old enough to be skipped by later rounds."""
@@ -89,6 +99,26 @@ async def test_last_round_follows_renames_and_new_kinds_and_skips_unchanged_file
     (source / "other").write_bytes(os.urandom(100))
     await folders.check_last_round()
     assert (folders.data / "unchanged").stat().st_ctime_ns == before
+
+
+async def test_last_round_starts_no_program_for_written_new_and_deleted_files(folders, tmp_path, monkeypatch) -> None:
+    fill(folders.source)
+    for name in ("rsync", "unshare"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+    await folders.first_round()
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+        async with rsync.copying(folders.source, folders.copy, "volume/1") as copier:
+            await copier.round()
+            for name in ("rsync", "unshare"):
+                (tmp_path / name).unlink()
+                (tmp_path / name).symlink_to(shutil.which("false"))
+            overwrite_secretly(folders.source / "plain")
+            overwrite_secretly(folders.source / "holes")
+            (folders.source / "journal").write_text("new")
+            (folders.source / "-dash").unlink()
+            await copier.round(is_last=True)
+    assert describe(folders.data) == describe(folders.source)
 
 
 async def test_large_files_are_updated_in_place_unless_they_have_hard_links(folders: Folders) -> None:
@@ -169,8 +199,7 @@ async def test_cancelled_round_leaves_no_process_and_the_next_one_misses_nothing
 async def test_processes_end_when_the_daemon_is_killed(folders: Folders) -> None:
     for number in range(2000):
         (folders.source / f"{number:04}").write_text("data")
-    copy = "import asyncio, sys, worker.volumes.rsync as r; asyncio.run(r.copy_round(*sys.argv[1:]))"
-    daemon = await asyncio.create_subprocess_exec(sys.executable, "-c", copy, folders.source, folders.copy, "volume/1")
+    daemon = await asyncio.create_subprocess_exec(sys.executable, "-c", COPY, folders.source, folders.copy, "volume/1")
     await folders.wait_for_file("0001")
     started = psutil.Process(daemon.pid).children(recursive=True)
     programs = [process for process in started if process.name() == "rsync"]
@@ -191,4 +220,4 @@ async def test_full_disk_is_reported(folders: Folders) -> None:
 async def test_missing_rsync_names_the_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(VolumeError, match="install the package rsync"):
-        await rsync.copy_round(tmp_path, tmp_path, "volume/1")
+        rsync.copying(tmp_path, tmp_path, "volume/1")

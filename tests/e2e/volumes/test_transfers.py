@@ -67,6 +67,7 @@ class Pair:
         self.data = source_disk / "volumes/data/_data"
         self.reports: list[VolumeJobStatus] = []
         self.at = 0
+        self._receiver = self._transfers(self.target, 3)
 
     async def send(self, kind: VolumeJobKind, shown: Credentials | None = None, **fields: Any) -> VolumeJobStatus:
         transfers = self._transfers(self.source, 2, shown)
@@ -75,7 +76,7 @@ class Pair:
     @asynccontextmanager
     async def receiving(self, **fields: Any) -> AsyncIterator["asyncio.Future[VolumeJobStatus]"]:
         reports: list[VolumeJobStatus] = []
-        run = self._transfers(self.target, 3).jobs[VolumeJobKind.RECEIVE]
+        run = self._receiver.jobs[VolumeJobKind.RECEIVE]
         job = asyncio.ensure_future(run(replace(RECEIVE, **fields), reports.append))
         try:
             await eventually("the receiver is ready", lambda: reports)
@@ -107,9 +108,9 @@ class Pair:
         return Transfers(storage, BulkPort(credentials, self.relays.path(node), self.relays.relay_port), self._take)
 
     @asynccontextmanager
-    async def _take(self, job: VolumeJob) -> AsyncIterator[PointInTimeCopy]:
+    async def _take(self, members) -> AsyncIterator[list[PointInTimeCopy]]:
         self.at += 1
-        yield PointInTimeCopy(self.data, self.at)
+        yield [PointInTimeCopy(self.data, self.at) for _ in members]
 
 
 def _is_receiver(process: psutil.Process) -> bool:
@@ -208,6 +209,25 @@ async def test_standby_copy_shares_unchanged_files_and_survives_a_failed_run(pai
     assert describe(standby) == describe(pair.data)
     assert (standby / "program").stat().st_ino == inode
     assert [(copy.id, copy.kind, copy.at) for copy in await pair.copies()] == [(STANDBY, CopyKind.STANDBY, 3)]
+
+
+@pytest.mark.nightly
+async def test_standby_copies_of_partners_are_replaced_only_when_both_have_arrived(pair: Pair) -> None:
+    async def times() -> dict[str, int]:
+        return {copy.name: copy.at for copy in await pair.copies() if copy.id == STANDBY}
+
+    wal = {"name": "wal", "ticket": "other"}
+    async with pair.receiving(copy_id=STANDBY):
+        await pair.send(VolumeJobKind.SEND_STANDBY)
+    async with (
+        pair.receiving(copy_id=STANDBY, partners=("wal",)),
+        pair.receiving(copy_id=STANDBY, partners=("data",), **wal),
+    ):
+        await pair.send(VolumeJobKind.SEND_STANDBY)
+        assert await times() == {"data": 1}
+        pair.at -= 1  # the same pause
+        await pair.send(VolumeJobKind.SEND_STANDBY, **wal)
+    assert await times() == {"data": 2, "wal": 2}
 
 
 async def _fail(*arguments: object) -> None:

@@ -60,6 +60,17 @@ def _read(node: "VolumeAgent", job: VolumeJob) -> frozenset[int]:
     return rows
 
 
+def _common_time(node: "VolumeAgent", job: VolumeJob) -> Generator[int, None, int]:
+    """Wait for the jobs of the partners, and return the time of their copies."""
+    if not job.partners:
+        return node.world.now
+    arrivals = node.world.volume_rules.arrivals.setdefault(job.run_id, {})
+    arrivals.setdefault(job.name, node.world.now)
+    while len(arrivals) <= len(job.partners):
+        yield SECOND // 4
+    return max(arrivals.values())
+
+
 def _pull(job: VolumeJob) -> None:
     if any(item.image == images.MISSING for item in job.images):
         raise VolumeError("No such image")
@@ -96,7 +107,8 @@ def _hold(node: "VolumeAgent", name: str) -> Iterator[None]:
 
 
 def _send(node: "VolumeAgent", job: VolumeJob) -> Run:
-    rows, at = _read(node, job), node.world.now
+    at = yield from _common_time(node, job)
+    rows = _read(node, job)
     copy = Copy(job.name, job.copy_id, CopyKind.STANDBY if job.copy_id == STANDBY else CopyKind.INCOMING, at=at)
     if job.copy_id == INCOMING:
         disk = _receiver(node, job).disk
@@ -126,10 +138,11 @@ def _back_up(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
             ready()
             while node.users(job.name):
                 yield SECOND
-    rows, at = _read(node, job), node.world.now
+    at = yield from _common_time(node, job)
+    rows = _read(node, job)
     yield from _work(node)
     repository = node.world.repositories.setdefault(location(node.agent.id, job.repository), {})
-    repository[BackupSnapshot(f"{len(repository):08x}", at, tag=job.tag)] = rows
+    repository[BackupSnapshot(f"{len(repository):08x}", at, tag=job.tag, partners=job.partners)] = rows
     return VolumeJobStatus(data_at=at, snapshots=tuple(repository))
 
 

@@ -43,6 +43,8 @@ class VolumeRules:
     def __init__(self, world: "World") -> None:
         self.outcomes: Counter[str] = Counter()
         """Counts what has happened to volumes."""
+        self.arrivals: dict[str, dict[str, int]] = {}
+        """For each run with partners: when the job of each volume was ready for the pause."""
         self._world = world
         self._store = world.cluster.follower
         self._serial = count()
@@ -63,6 +65,8 @@ class VolumeRules:
                 self._check_claims(volume)
             if not isinstance(volume, Volume):
                 continue
+            if isinstance(old, Volume):
+                self._check_partners(volume, old)
             if volume.snapshots and not volume.backup_check.run_id and self._world.cluster.writer is not Writer.USERS:
                 self._check_backup_state(volume)
             if event.kind is EventKind.DELETE:
@@ -72,6 +76,17 @@ class VolumeRules:
                 self._begin_generation(volume, old if isinstance(old, Volume) else Volume())
             elif volume.backup.started_at > old.backup.started_at and self._world.cluster.writer is not Writer.USERS:
                 self._check_backup_time(volume, old)
+
+    def _check_partners(self, volume: Volume, old: Volume) -> None:
+        """Check that partners start each run in one log entry, with one target or node."""
+        for kind in ("backup", "standby"):
+            runs = getattr(volume, kind)
+            if runs.run_id in ("", getattr(old, kind).run_id):
+                continue
+            for name in runs.partners:
+                other = getattr(self._store.named(Volume, name), kind)
+                assert (other.run_id, other.place) == (runs.run_id, runs.place), f"{name} is not in its partner's run"
+                self.outcomes["copied with a partner"] += 1
 
     def _check_backup_state(self, volume: Volume) -> None:
         """Check that a backup counts only if a node other than the home can read it, and always if all nodes can."""
@@ -89,6 +104,8 @@ class VolumeRules:
         plan, runs, before = settings_of(volume.labels).backup, volume.backup, old.backup
         if plan.schedule is None or before.failures or before.run_id or before.finished_at < before.started_at:
             return
+        if runs.partners:
+            return  # the time or the repetition may be a partner's
         time = plan.schedule.next_after(max(before.started_at, runs.enabled_at))
         assert time <= runs.started_at, f"a backup of {volume.spec.name} starts without a new scheduled time"
         self.outcomes["backed up by a cron schedule"] += 1

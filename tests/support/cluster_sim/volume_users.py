@@ -191,7 +191,8 @@ class VolumeUsers(Users):
         times = self._rng.choice(["every=30s", "cron=10,40 * * * * * timezone=Europe/Berlin"])
         target = self._rng.choice(["offsite", "offsite", "local"])
         labels = {BACKUP: f"{target} {times}", BACKUP_MODE: mode, STANDBY_LABEL: "20s"}
-        self._command(VolumeAction.UPDATE, self._name(), labels=labels)
+        for name in SERVICES["db"][1] if self._rng.random() < 0.3 else [self._name()]:
+            self._command(VolumeAction.UPDATE, name, labels=labels)
 
     def back_up(self) -> None:
         self._command(VolumeAction.BACKUP, self._name([volume for volume in self._volumes() if volume.backup.place]))

@@ -12,7 +12,7 @@ from random import Random
 from core.clock import MILLISECOND, SECOND
 from core.model import BackupSnapshot, GenericResource, Node, NodeDescription, NodeState, Resources, Task, TaskState
 from core.model.tunnels import WIREGUARD
-from core.settings.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
+from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
 from manager.control.nodes import forget_node
 from manager.dispatcher.nodes import register, set_state
 from manager.queries.ingress_network import create_ingress_network
@@ -55,7 +55,7 @@ class World:
         self.volume_rules = VolumeRules(self)
         self.repositories: dict[str, dict[BackupSnapshot, frozenset[int]]] = {}
         """The rows of each backup."""
-        self._features = (HOMES, RSYNC, RESTIC, BACKUP_CHECKS) if has_volumes else ()
+        self._features = (HOMES, RSYNC, RESTIC, BACKUP_CHECKS, PARTNERS) if has_volumes else ()
         self._serial = count()
         self._events: list[tuple[int, int, Callable[[], None]]] = []
         self.cluster.write(lambda tx: create_ingress_network(tx, self.cluster.new_id()))

@@ -25,7 +25,7 @@ from core.model import (
     VolumeJobKind,
     VolumeJobStatus,
 )
-from core.settings.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
+from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
 from manager.storage.volumes.orders import orders_for
 from tests.support.memory.memory_cluster import MemoryCluster
 
@@ -48,7 +48,9 @@ class VolumeAgents:
 
     async def add(self, hostname: str) -> None:
         node = await self.cluster.add_node(hostname)
-        description = replace(node.description, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS), version="0.3.0")
+        description = replace(
+            node.description, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS, PARTNERS), version="0.3.0"
+        )
         await self.change(hostname, description=description, volumes=NodeVolumes())
 
     async def set_state(self, hostname: str, state: NodeState) -> None:
@@ -78,7 +80,7 @@ class VolumeAgents:
         if job.kind is VolumeJobKind.CHECK_BACKUP:
             return VolumeJobStatus(job.id, is_done=True, error=self.check_error)
         now = 0 if result.get("error") else self.cluster.clock.now()
-        snapshots = (BackupSnapshot("4f2a9c1e", now, 10 * MIB, job.tag),) if now else ()
+        snapshots = (BackupSnapshot("4f2a9c1e", now, 10 * MIB, job.tag, job.partners),) if now else ()
         return replace(VolumeJobStatus(job.id, is_done=True, data_at=now, snapshots=snapshots), **result)
 
     async def command(self, action: VolumeAction, **fields) -> None:

@@ -24,7 +24,7 @@ from core.model import (
     VolumeJobStatus,
     VolumeOptions,
 )
-from core.settings.volumes import BACKUP_CHECKS, HOMES, PREFIX, RESTIC, RSYNC
+from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, PREFIX, RESTIC, RSYNC
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
 from tests.support.memory.small_cluster import SmallCluster, spec
@@ -51,7 +51,7 @@ class VolumeCluster(SmallCluster):
         for name in "abc":
             node = make_node(name)
             description = replace(
-                node.description, hostname=name, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS)
+                node.description, hostname=name, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS, PARTNERS)
             )
             self.put_node(replace(node, description=description, volumes=NodeVolumes()))
 

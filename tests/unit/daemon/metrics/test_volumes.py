@@ -65,11 +65,13 @@ def test_backups_and_standby_copies_show_their_time_interval_and_failures():
         "backup_data_timestamp_seconds": cluster.volume().backup.data_at / SECOND,
         "backup_interval_seconds": 4 * 3600,
         "backup_failures": 0,
+        "backup_pause_seconds": 0,
         "backup_overdue": 0,
         "backup_unreadable": 0,
         "standby_data_timestamp_seconds": 0,
         "standby_interval_seconds": 3600,
         "standby_failures": 1,
+        "standby_pause_seconds": 0,
         "standby_overdue": 1,
     }
     assert values(cluster, later=7 * HOUR)["backup_overdue"] == 1

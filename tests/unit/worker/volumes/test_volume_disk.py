@@ -28,9 +28,9 @@ def disk_in(folder: Path) -> Disk:
     return Disk(VolumesFolder(folder / "volumes", (os.getuid(), os.getgid())))
 
 
-def add_copy(disk: Disk, copy_id: str, text: str) -> None:
-    (disk.begin("db", copy_id, CopyKind.INCOMING, NOW) / "data" / "file").write_text(text)
-    disk.complete("db", copy_id, NOW)
+def add_copy(disk: Disk, copy_id: str, text: str, name: str = "db", at: int = NOW) -> None:
+    (disk.begin(name, copy_id, CopyKind.INCOMING, NOW) / "data" / "file").write_text(text)
+    disk.complete(name, copy_id, at)
 
 
 def filled(folder: Path) -> Disk:
@@ -101,9 +101,32 @@ def test_interrupted_replacement_always_leaves_a_complete_copy(interrupted):
         add_copy(disk, "standby", "earlier")
         return disk
 
-    for disk in interrupted(lambda disk: disk.replace("db", "standby", by="incoming"), with_standby):
+    for disk in interrupted(lambda disk: disk.replace(["db"], "standby", by="incoming"), with_standby):
         assert disk.complete_copy("db", "standby") is not None
         assert texts_of_copies(disk) in (["new", "earlier"], ["new"])
+
+
+def with_two_standby_copies(folder: Path, new_at: int = NOW) -> Disk:
+    disk = filled(folder)
+    add_copy(disk, "standby", "earlier", "db", NOW - 1)
+    add_copy(disk, "standby", "earlier", "log", NOW - 1)
+    if new_at:
+        add_copy(disk, "incoming", "new", "log", new_at)
+    return disk
+
+
+def test_interrupted_replacement_of_two_copies_replaces_both_or_none(interrupted):
+    for disk in interrupted(lambda disk: disk.replace(["db", "log"], "standby", "incoming"), with_two_standby_copies):
+        disk.discard("log", "incoming")  # as the next run does
+        assert disk.complete_copy("db", "standby").at == disk.complete_copy("log", "standby").at
+    assert disk.complete_copy("log", "standby").at == NOW
+
+
+@pytest.mark.parametrize("new_at", [0, NOW + 1], ids=["missing", "of another time"])
+def test_copy_is_not_replaced_without_a_matching_copy_of_its_partner(tmp_path, new_at):
+    disk = with_two_standby_copies(tmp_path, new_at)
+    disk.replace(["db", "log"], "standby", by="incoming")
+    assert disk.complete_copy("db", "standby").at == NOW - 1
 
 
 def test_each_rename_is_synced_before_the_next_one(tmp_path):
@@ -158,7 +181,7 @@ def test_invalid_names_are_refused_and_change_nothing(tmp_path, name):
         lambda: disk.install("db", name, NEW, NOW),
         lambda: disk.begin(name, "copy", CopyKind.MIRROR, NOW),
         lambda: disk.begin("db", name, CopyKind.MIRROR, NOW),
-        lambda: disk.replace("db", name, by="incoming"),
+        lambda: disk.replace(["db"], name, by="incoming"),
         lambda: disk.discard("db", name),
         lambda: disk.discard(name, "incoming"),
     ]

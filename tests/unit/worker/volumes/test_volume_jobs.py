@@ -44,6 +44,17 @@ async def test_job_runs_once_and_reports_readiness_at_once_but_progress_once_a_s
     assert jobs.statuses({"j"}) == ()
 
 
+async def test_pause_is_reported_at_once_and_stays_in_the_result_of_a_failed_job():
+    async def run(job, report):
+        report(VolumeJobStatus(pause=5))
+        report(VolumeJobStatus(copied=1))
+        raise VolumeError("no space")
+
+    _, reported = started(run)
+    await asyncio.sleep(0.1)
+    assert [(status.pause, status.error) for status in reported] == [(5, ""), (5, "no space")]
+
+
 async def test_errors_end_a_job_and_unexpected_ones_hide_their_text():
     async def refuse(job, report):
         raise VolumeError("no space")

@@ -1,0 +1,130 @@
+"""Finds the volumes that are copied in one pause and restored together, such as a database's data and its log.
+
+Partners have one run id, and their copies have one time. Backups with different schedules stay apart, because `keep`
+counts snapshots: more frequent backups would delete a volume's history.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_5
+from core.model import BackupSnapshot, Node, Volume, VolumeAction, VolumeCommand, VolumeRuns
+from core.model.volumes import LATEST, STANDBY
+from core.settings.volumes import PARTNERS, BackupMode, Settings, settings_of
+from manager.queries.bindings import used_together, users_of
+from manager.queries.nodes import has_feature
+from manager.queries.teams import team_of
+from manager.state.store import View
+from manager.state.store.level import level_of
+from manager.storage.volumes import advice
+
+Terms = Callable[[Settings], object]
+"""Returns the settings in which partners must agree; None if the volume gets no copies of one moment."""
+
+
+def backup_terms(settings: Settings) -> object:
+    plan = settings.backup
+    if plan is None or settings.backup_mode is BackupMode.LIVE:
+        return None
+    return replace(plan, target=plan.target.lower(), keep={}), settings.backup_mode
+
+
+def standby_terms(settings: Settings) -> object:
+    return settings.standby.node if settings.standby is not None else None
+
+
+def is_supported(view: View, node: Node | None) -> bool:
+    return node is not None and has_feature(node, PARTNERS) and level_of(view) >= LEVEL_0_5
+
+
+def of_copies(view: View, volume: Volume, terms: Terms) -> list[Volume]:
+    """Return the volume's partners for its next backup or standby copy."""
+    if not is_supported(view, view.node(volume.node_id)):
+        return []
+    own = terms(settings_of(volume.labels))
+    return [other for other in _candidates(view, volume, terms) if terms(settings_of(other.labels)) == own]
+
+
+def copied_apart(view: View, volume: Volume, runs: VolumeRuns, terms: Terms) -> list[str]:
+    """Return the names of the other volumes of the volume's tasks that its latest run has not copied."""
+    if not runs.started_at:
+        return []
+    return [name for name in names_of(_candidates(view, volume, terms)) if name not in runs.partners]
+
+
+def _candidates(view: View, volume: Volume, terms: Terms) -> list[Volume]:
+    """Return the other volumes of the volume's tasks that get the same kind of copies, whatever their terms are."""
+
+    def counts(other: Volume) -> bool:
+        has_copies = other.has_data and not other.removed and terms(settings_of(other.labels)) is not None
+        return has_copies and other.node_id == volume.node_id and _have_same_team(view, volume, other)
+
+    return used_together(view, volume, counts)[1:] if counts(volume) else []
+
+
+def names_of(volumes: Iterable[Volume]) -> tuple[str, ...]:
+    return tuple(sorted(volume.spec.name for volume in volumes))
+
+
+def of_restore(view: View, command: VolumeCommand) -> list[Volume]:
+    """Return the volumes that the command restores besides the one that it names."""
+    volume = view.named(Volume, command.name)
+    is_in_place = command.action is VolumeAction.RESTORE and command.new_name in ("", command.name)
+    if volume is None or command.alone or not is_in_place:
+        return []
+    if command.snapshot.lower() == STANDBY:
+        return _still_partners(view, volume, volume.standby.partners)
+    chosen = _known_snapshot(volume, command)
+    return _still_partners(view, volume, chosen.partners) if chosen is not None else []
+
+
+def matching_copy(view: View, command: VolumeCommand, volume: Volume, other: Volume) -> str:
+    """Return the `VolumeTransfer.snapshot` for a result of `of_restore`. Raises FailedPrecondition."""
+    if command.snapshot.lower() == STANDBY:
+        return _matching_standby(view, volume, other)
+    chosen = _known_snapshot(volume, command)
+    assert chosen is not None
+    match = next((item for item in other.snapshots if item.at == chosen.at), None)
+    if match is None:
+        raise _mismatch(volume, other, f"backup of {advice.time_of(chosen.at)}", "Choose another one with --from")
+    return LATEST if _wants_latest(command) and match == other.newest_snapshot else match.id
+
+
+def _wants_latest(command: VolumeCommand) -> bool:
+    return command.snapshot.lower() in ("", LATEST)
+
+
+def _known_snapshot(volume: Volume, command: VolumeCommand) -> BackupSnapshot | None:
+    if not volume.snapshots or command.target.lower() not in ("", volume.backup.place.lower()):
+        return None
+    if _wants_latest(command):
+        return volume.newest_snapshot
+    return next((item for item in volume.snapshots if item.id.startswith(command.snapshot.lower()[:8])), None)
+
+
+def _matching_standby(view: View, volume: Volume, other: Volume) -> str:
+    node, copy = advice.standby_copies(view, volume.spec.name)[0]
+    places = [(place.id, found.at) for place, found in advice.standby_copies(view, other.spec.name)]
+    if (node.id, copy.at) not in places:
+        raise _mismatch(volume, other, f"standby copy of {advice.time_of(copy.at)}", "Restore a backup")
+    return STANDBY
+
+
+def _mismatch(volume: Volume, other: Volume, copy: str, remedy: str) -> FailedPrecondition:
+    name = volume.spec.name
+    return FailedPrecondition(
+        f"volume {name} is restored together with {other.spec.name}, which has no {copy}. A database could be "
+        f"damaged by data of different times. {remedy}, or add --alone to restore only {name}"
+    )
+
+
+def _still_partners(view: View, volume: Volume, names: Iterable[str]) -> list[Volume]:
+    """Return the named volumes, except those that were removed, or that now belong to other tasks or another team."""
+    together = names_of(used_together(view, volume, lambda other: True))
+    found = (view.named(Volume, name) for name in names if name in together or not users_of(view, name))
+    return [other for other in found if other and not other.removed and _have_same_team(view, volume, other)]
+
+
+def _have_same_team(view: View, volume: Volume, other: Volume) -> bool:
+    return team_of(view, volume.spec.name) == team_of(view, other.spec.name)

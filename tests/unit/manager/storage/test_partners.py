@@ -1,0 +1,207 @@
+"""Volumes of one task are copied in one run and restored together. Failed runs rarely pause the task again."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_4
+from core.model import BackupSnapshot, CopyKind, NodeState, TransferStep, VolumeAction, VolumeCopy
+from core.model import VolumeJobKind as Job
+from core.model.volumes import LATEST, STANDBY
+from core.settings.volumes import BACKUP, BACKUP_MODE, HOMES, RESTIC, RSYNC
+from manager.storage.volumes import problems
+from pyswarm.daemon.metrics.volumes import volume_metrics
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+
+HOURLY = "offsite every=1h"
+TOGETHER = {"data": ("wal",), "wal": ("data",)}
+APART = {"data": (), "wal": ()}
+
+
+class Database(VolumeCluster):
+    """The service `db` has the volumes `data` and `wal`. `wal` has the settings in which that volume differs."""
+
+    def __init__(self, wal=None, **settings) -> None:
+        super().__init__()
+        self.add_target()
+        self.db = self.deploy(using(mount(**settings), mount("wal", **settings | (wal or {}))))
+
+    def partners(self, kind=Job.BACKUP) -> dict[str, tuple[str, ...]]:
+        return {job.name: job.partners for _, job in self.jobs(kind)}
+
+    def finish_backups(self, pause=0) -> None:
+        """The ids of the snapshots are dddd0, dddd1, ... for `data`, and aaaa0, ... for `wal`."""
+        at = self.now
+        for _, job in self.jobs(Job.BACKUP):
+            known = self.volume(job.name).snapshots
+            prefix = "dddd" if job.name == "data" else "aaaa"
+            new = BackupSnapshot(f"{prefix}{len(known)}", at, tag=job.tag, partners=job.partners)
+            self.respond(Job.BACKUP, job.name, is_done=True, data_at=at, snapshots=(*known, new), pause=pause)
+
+    def restores(self) -> dict[str, str]:
+        return {job.name: job.snapshot for _, job in self.jobs(Job.RESTORE)}
+
+
+@pytest.fixture
+def cluster() -> Database:
+    """Return a cluster with two backups."""
+    made = Database(backup=HOURLY)
+    made.finish_backups()
+    made.wait(3601)
+    made.finish_backups()
+    return made
+
+
+def test_scheduled_and_manual_backups_have_one_run_for_both_volumes():
+    cluster = Database({"backup": f"{HOURLY} keep=3"}, backup=HOURLY)
+    assert cluster.partners() == TOGETHER
+    cluster.finish_backups()
+    assert cluster.partners() == {}
+    cluster.command(VolumeAction.BACKUP, "wal")
+    cluster.change_leader()
+    assert cluster.partners() == TOGETHER
+    runs = {(job.run_id, job.is_manual) for _, job in cluster.jobs(Job.BACKUP)}
+    assert runs == {(cluster.volume().backup.run_id, True)}
+
+
+def test_new_partner_waits_for_the_running_backup():
+    cluster = Database({"backup": "off"}, backup=HOURLY)
+    cluster.command(VolumeAction.UPDATE, "wal", labels={BACKUP: HOURLY})
+    assert cluster.partners() == {"data": ()}
+    cluster.finish_backups()
+    assert cluster.partners() == TOGETHER
+
+
+@pytest.mark.parametrize("wal", [{"backup": "offsite every=2h"}, {"backup_mode": "stop"}, {"backup_mode": "live"}])
+def test_volumes_with_other_settings_are_backed_up_apart(wal):
+    assert Database(wal, backup=HOURLY).partners() == APART
+
+
+@pytest.mark.parametrize("old", ["node", "manager"])
+def test_earlier_versions_back_up_each_volume_alone(cluster, old):
+    if old == "manager":
+        cluster.set_cluster(level=LEVEL_0_4)
+    else:
+        home = cluster.node(cluster.volume().node_id)
+        cluster.change_node(home.id, description=replace(home.description, volume_features=(HOMES, RSYNC, RESTIC)))
+    cluster.wait(3601)
+    assert cluster.partners() == APART
+
+
+def test_backup_does_not_wait_for_a_partner_that_has_left():
+    cluster = Database(backup=HOURLY)
+    cluster.command(VolumeAction.UPDATE, "wal", labels={BACKUP: "off"})
+    cluster.wait(31)
+    assert cluster.partners() == {"data": ()}
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({}, {"data": LATEST, "wal": LATEST}),
+        ({"snapshot": "dddd0"}, {"data": "dddd0", "wal": "aaaa0"}),
+        ({"alone": True}, {"data": LATEST}),
+        ({"new_name": "trial"}, {"trial": LATEST}),
+    ],
+)
+def test_restore_takes_the_matching_snapshots(cluster, fields, expected):
+    cluster.command(VolumeAction.RESTORE, **fields)
+    assert cluster.restores() == expected
+
+
+def test_task_is_replaced_only_when_both_volumes_are_fetched(cluster):
+    task = cluster.only_task(cluster.db)
+    cluster.command(VolumeAction.RESTORE, node=(node := cluster.other_node()))
+    cluster.respond(Job.RESTORE, "data")
+    cluster.follow()
+    assert cluster.only_task(cluster.db).id == task.id
+    cluster.respond(Job.RESTORE, "wal")
+    cluster.follow()
+    task = cluster.only_task(cluster.db)
+    assert (task.node_id, [claim.generation for claim in task.volumes]) == (node, [2, 2])
+    assert [cluster.volume(name).transfer.of_volume for name in TOGETHER] == ["data", "wal"]
+
+
+@pytest.mark.parametrize("result", [{"error": "no space"}, {"data_at": 1}], ids=["failure", "other time"])
+def test_restore_changes_no_volume_unless_both_match(cluster, result):
+    cluster.command(VolumeAction.RESTORE)
+    cluster.respond(Job.RESTORE, "data")
+    cluster.respond(Job.RESTORE, "wal", is_done=True, **result)
+    for volume in map(cluster.volume, TOGETHER):
+        assert (volume.generation, volume.transfer.step) == (1, TransferStep.FAILED)
+
+
+def test_restore_is_refused_if_the_partners_snapshot_has_expired(cluster):
+    wal = cluster.volume("wal")
+    cluster.write(lambda tx: tx.update(replace(wal, snapshots=wal.snapshots[1:])))
+    with pytest.raises(FailedPrecondition, match=r"wal, which has no backup of .*--alone"):
+        cluster.command(VolumeAction.RESTORE, snapshot="dddd0")
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+def test_partner_of_a_removed_service_is_restored_unless_another_service_has_it(cluster, is_reused):
+    cluster.remove_service(cluster.db.id)
+    cluster.follow()
+    if is_reused:
+        cluster.deploy(using(mount("wal"), name="other"))
+    cluster.command(VolumeAction.RESTORE)
+    assert ("wal" in cluster.restores()) != is_reused
+
+
+def test_standby_copies_share_their_node_and_run_and_are_promoted_only_if_they_match():
+    cluster = Database({"standby": "1h"}, standby="1m")
+    for _ in range(2):
+        (node,) = {node for node, _ in cluster.jobs(Job.RECEIVE)}
+        cluster.respond(Job.RECEIVE, is_ready=True)
+        assert cluster.partners(Job.RECEIVE) == cluster.partners(Job.SEND_STANDBY) == TOGETHER
+        cluster.respond(Job.SEND_STANDBY, is_done=True, data_at=cluster.now)
+        cluster.wait(61)
+    cluster.set_state(cluster.volume().node_id, NodeState.DOWN)
+    data, wal = (VolumeCopy(name, STANDBY, CopyKind.STANDBY, at=cluster.now) for name in TOGETHER)
+    cluster.report_volumes(node, copies=(data, replace(wal, at=wal.at - 1)))
+    with pytest.raises(FailedPrecondition, match="wal, which has no standby copy of"):
+        cluster.command(VolumeAction.RESTORE, snapshot=STANDBY, node_is_off=True)
+    cluster.report_volumes(node, copies=(data, wal))
+    cluster.command(VolumeAction.RESTORE, snapshot=STANDBY, node_is_off=True)
+    assert cluster.restores() == {"data": STANDBY, "wal": STANDBY}
+
+
+def test_failure_of_one_receiver_ends_the_run_of_both():
+    cluster = Database(standby="1m")
+    cluster.respond(Job.RECEIVE, "wal", is_done=True, error="no space")
+    assert (cluster.jobs(), cluster.volume().standby.error) == ([], "no space")
+
+
+@pytest.mark.parametrize(
+    ("every", "pause", "delays"),
+    [("24h", 0, [30, 60, 120]), ("24h", 0.1, [30, 300, 3000]), ("1m", 0.1, [30, 60]), ("1m", 27, [2700, 2700])],
+)
+def test_retries_are_rarer_after_a_pause(every, pause, delays):
+    cluster = Database(backup=f"offsite every={every}")
+    for delay in delays:
+        cluster.respond(Job.BACKUP, is_done=True, error="failed", pause=int(pause * SECOND))
+        cluster.wait(delay - 1)
+        assert cluster.partners() == {}
+        cluster.wait(2)
+        assert cluster.partners() == TOGETHER
+
+
+def test_long_pause_is_a_problem_until_the_remedy_is_applied():
+    cluster = Database(backup=HOURLY)
+    cluster.finish_backups(pause=SECOND)
+    assert cluster.problems(cluster.db) == ""
+    cluster.command(VolumeAction.BACKUP)
+    cluster.finish_backups(pause=8 * SECOND)
+    assert "backup of volume data paused its tasks for 8 s" in cluster.problems(cluster.db)
+    metrics = {metric.name: metric for metric in volume_metrics(cluster.store, cluster.now)}
+    assert metrics["swarm_volume_backup_pause_seconds"].samples[0].value == 8
+    cluster.command(VolumeAction.UPDATE, labels={BACKUP_MODE: "live"})
+    assert "volume data" not in cluster.problems(cluster.db)
+
+
+@pytest.mark.parametrize(("plan", "warns"), [(HOURLY, False), ("off", False), ("offsite every=2h", True)])
+def test_spec_with_different_schedules_gets_a_warning(cluster, plan, warns):
+    warnings = problems.of_spec(cluster.store, using(mount(backup=HOURLY), mount("wal", backup=plan)))
+    assert any("data, wal are made at different moments" in text for text in warnings) == warns

@@ -33,6 +33,7 @@ _SECRET_NAME = re.compile(r"PASS|KEY|SECRET|TOKEN|SAS|PROXY", re.IGNORECASE)
 _URL_PASSWORD = re.compile(r"(://[^/:@\s]*):[^\s]*@")
 _LONGEST_DETAILS = 400
 _FROM_SSH = "subprocess ssh:"
+_NO_CONNECTION = re.compile(r"ssh: (connect to host|Could not resolve)|kex_exchange_identification")
 _NO_SESSION = "unable to start the sftp session"
 
 
@@ -57,8 +58,8 @@ _ADVICE = {
     Fault.LOCKED: "another restic process has locked the repository: try again. The lock of a node that has crashed "
     "expires after 30 minutes",
     Fault.FULL: "a disk is full: free space, or lower `keep`",
-    Fault.SSH_LOGIN: "ssh cannot log in: put SSH_KEY and SSH_KNOWN_HOSTS into the target's secret, or let root on "
-    "each node log in to the server with a key and without a question",
+    Fault.SSH_LOGIN: "ssh cannot log in: check the server, and put SSH_KEY and SSH_KNOWN_HOSTS into the target's "
+    "secret, or let root on each node log in with a key and without a question",
     Fault.DENIED: "access is denied: check the keys in the target's secret, and the permissions",
     Fault.UNREACHABLE: "the backup server cannot be reached: start it, or check the target's URL",
     Fault.MISSING: "there is no repository: check the volume's name, and that the target is the same on all nodes",
@@ -69,13 +70,10 @@ def fault_of(lines: Collection[str]) -> Fault | None:
     """Return the cause of a failure. ssh's lines include the server's banner, so they count only if ssh has failed."""
     own = [line for line in lines if not line.startswith(_FROM_SSH)]
     if any(_NO_SESSION in line for line in own):
-        return _first_match(lines, (Fault.SSH_LOGIN, Fault.UNREACHABLE))
-    return _first_match(own, Fault)
-
-
-def _first_match(lines: Iterable[str], faults: Iterable[Fault]) -> Fault | None:
-    text = _PATH.sub("", "\n".join(lines))  # a volume's name can be any word
-    return next((fault for fault in faults if re.search(fault.value, text, re.IGNORECASE)), None)
+        # restic may end before it has passed on the reason.
+        return Fault.UNREACHABLE if any(map(_NO_CONNECTION.search, lines)) else Fault.SSH_LOGIN
+    text = _PATH.sub("", "\n".join(own))  # a volume's name can be any word
+    return next((fault for fault in Fault if re.search(fault.value, text, re.IGNORECASE)), None)
 
 
 def progress_of(line: str) -> int | None:

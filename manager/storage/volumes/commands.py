@@ -21,12 +21,12 @@ from core.model import (
     VolumeTransfer,
 )
 from core.model.volumes import LATEST, STANDBY
-from core.settings import backup_credentials
 from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, is_name, parse_min_keep, settings_of
 from manager.queries.bindings import claimants, policy_of, present, users_of
 from manager.queries.nodes import has_feature, hostname_of, is_usable
 from manager.queries.tasks import is_dead
 from manager.state.store import Transaction, View, lookup
+from manager.storage.target_secrets import check_credentials
 from manager.storage.volumes import advice, homes, partners, runs, transfers
 
 _MAX_LABELS = 16_000
@@ -381,7 +381,7 @@ def check_target(view: View, spec: BackupTargetSpec) -> None:
     secret = view.secret_by_name(spec.secret)
     if secret is None:
         raise NotFound(f"secret {spec.secret} not found: create it with a line like RESTIC_PASSWORD=...")
-    backup_credentials.parse(secret.spec.data)
+    check_credentials(view, secret.spec.data)
 
 
 def check_url(url: str) -> None:

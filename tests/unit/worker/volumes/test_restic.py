@@ -180,6 +180,19 @@ def test_repository_is_missing_only_if_the_server_says_so(reason, fault):
     assert restic_output.fault_of([f"Fatal: unable to open config file: {reason}"]) is fault
 
 
+@pytest.mark.parametrize(
+    ("lines", "fault"),
+    [
+        ([], None),
+        (["Fatal: unable to open config file: Lstat: file does not exist"], Fault.MISSING),
+        (["Fatal: unable to start the sftp session, error: EOF"], Fault.SSH_LOGIN),
+        (["subprocess ssh: ssh: connect to host nas port 22", "unable to start the sftp session"], Fault.UNREACHABLE),
+    ],
+)
+def test_banner_of_an_ssh_server_is_no_fault(lines, fault):
+    assert restic_output.fault_of(["subprocess ssh: Unauthorized use is forbidden. Idle timeout", *lines]) is fault
+
+
 def test_errors_contain_no_secret():
     lines = ["Fatal: key AKIA1 is wrong for rest:https://me:p@ss@host/a in eu-1"]
     text = restic_output.explained("failed", lines, "", {"AWS_ACCESS_KEY_ID": "AKIA1", "AWS_DEFAULT_REGION": "eu-1"})

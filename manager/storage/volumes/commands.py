@@ -28,6 +28,7 @@ from manager.queries.tasks import is_dead
 from manager.state.store import Transaction, View, lookup
 from manager.storage.target_secrets import check_credentials
 from manager.storage.volumes import advice, homes, partners, runs, transfers
+from manager.storage.volumes.checks import check_label_levels
 
 _MAX_LABELS = 16_000
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{4,64}")
@@ -100,6 +101,7 @@ def _update(tx: Transaction, request: _Request) -> None:
     command = request.command
     volume = _stored(tx, command.name)
     check_labels(command.labels)
+    check_label_levels(tx, command.labels)
     kept = {key: value for key, value in volume.spec.labels.items() if key not in command.removed_labels}
     spec = replace(volume.spec, labels={**kept, **command.labels})
     if sum(len(key) + len(value) for key, value in spec.labels.items()) > _MAX_LABELS:

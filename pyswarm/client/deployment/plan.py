@@ -18,7 +18,7 @@ from pyswarm.client.deployment.stack_images import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
-from pyswarm.client.texts.releases import ttl_note
+from pyswarm.client.texts.releases import backup_notes, ttl_note
 from pyswarm.client.texts.workloads import planned_effect, planned_role
 from pyswarm.client.workloads import is_cron_job
 from pyswarm.common import api
@@ -50,6 +50,8 @@ def plan_stack(
     for finding in release_findings(client, desired.name) if tried else ():
         if finding["Severity"] == "progress":
             reporter.warn(f"note: {finding['Message']}")
+    for note in backup_notes(tried) if tried else ():
+        reporter.warn(note)
     if options.ttl is not None:
         reporter.warn(ttl_note(desired.name, options.ttl))
     return [*needed_builds, *objects, *changed, *(_repeated_runs(tried, existing) if tried else ())]

@@ -72,6 +72,7 @@ def try_release(
         reporter.warn(
             f"WARNING: {error.reason}\n"
             "`stack deploy` changes the services one by one instead. "
+            "No backup precedes a migration. "
             "Updates do not wait for migrations, and only --rollback-on-failure undoes a failure."
         )
         return None

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from core.model import (
     Release,
+    ReleaseBackup,
     ReleaseCause,
     ReleasedObject,
     ReleasedService,
@@ -14,7 +15,7 @@ from core.model import (
 from core.model.releases import Origin
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
-from manager.queries.releases import unpacked
+from manager.queries.releases import restore_commands, unpacked
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.fields import Fields
@@ -109,6 +110,8 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
             Previous=release.previous,
             Cause=_show_cause(release.cause) if release.cause else None,
             RevertCause=_show_cause(release.revert_cause) if release.revert_cause else None,
+            Backups=[_show_backup(backup) for backup in release.backups],
+            RestoreCommands=restore_commands(release),
         ),
         "Services": services,
     }
@@ -132,6 +135,10 @@ def _show_specs(release: Release, member: ReleasedService) -> api.ReleaseSpecs:
     return omit_zero(
         Spec=show_service_spec(spec) if spec else None, Earlier=show_service_spec(earlier) if earlier else None
     )
+
+
+def _show_backup(backup: ReleaseBackup) -> api.ReleaseBackup:
+    return {"Volume": backup.volume, **omit_zero(Snapshot=backup.snapshot)}
 
 
 def _show_cause(cause: ReleaseCause) -> api.ReleaseCause:

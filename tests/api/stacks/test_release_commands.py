@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from core.errors import Unavailable
-from core.model import LogLine, Secret, Task, TaskState
+from core.model import LogLine, Mount, Secret, Task, TaskState, Volume
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
@@ -20,6 +20,7 @@ from pyswarm.client.errors import ApiError
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster
+from tests.support.memory.volume_agents import run_database
 from tests.support.waiting import eventually
 
 AFTER_MIGRATION = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
@@ -103,6 +104,39 @@ async def test_failed_migration_is_shown_with_its_output_and_changes_no_other_se
     assert failed.stderr.endswith("Release 2 was reverted: release 1 serves\n")
     assert "WARNING: stack shop: release 2 was reverted: shop_migrate: task" in (await shop.pyswarm("explain")).stdout
     assert "~ service shop_migrate: must run" in (await shop.pyswarm.run("stack", "plan", *shop.command[2:])).stdout
+
+
+async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_failure(shop: Shop):
+    agents = await run_database(shop.cluster, Mount(source="data", target="/data"))
+    await shop.pyswarm("volume", "update", "data", "--backup=nas", "--backup-on-migration=true")
+    await agents.follow_orders(2)
+    shop.write(2, migrates=True, volumes=["data:/data:ro"])
+    shop.file.write_text(json.dumps(json.loads(shop.file.read_text()) | {"volumes": {"data": {"external": True}}}))
+    plan = await shop.pyswarm.run("stack", "plan", *shop.command[2:])
+    assert "note: volume data is backed up before the migration" in plan.stderr
+
+    async def start(*flags: str) -> asyncio.Task:
+        deploying = asyncio.create_task(shop.pyswarm.run(*shop.command, *flags))
+        await eventually("a backup runs", lambda: shop.cluster.store.named(Volume, "data").backup.run_id)
+        return deploying
+
+    deploying = await start("--rollback-on-failure=false")
+    assert "after the backup of data" in (await shop.pyswarm.run("stack", "explain", "shop")).stderr
+    await agents.follow_orders(2, error="the target is full")
+    failed = await deploying
+    assert "cannot back up volume data before the migration: the target is full" in failed.stderr
+    assert failed.stderr.endswith("Release 2 failed before it changed any service\n")
+
+    deploying = await start()
+    await agents.follow_orders(2)
+    for _ in range(3):
+        await shop.end_migration("task: non-zero exit (1)")
+    failed = await deploying
+    restore = "pyswarm volume restore data --target nas --from 4f2a9c1e"
+    assert "volume data: backed up as snapshot 4f2a9c1e" in failed.stdout
+    assert f"    {restore}\n" in failed.stderr
+    assert restore in (await shop.pyswarm("stack", "releases", "shop")).stderr
+    assert restore in (await shop.pyswarm.run("explain")).stdout
 
 
 async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Shop):
@@ -201,7 +235,7 @@ async def test_rollback_happens_once_if_its_response_is_lost(shop: Shop, socket_
     class LosesResponse(Client):
         def post(self, path, body=None, query=None, headers=None):
             response = super().post(path, body, query, headers)
-            if not (query or lost):
+            if path.endswith("/rollback") and not (query or lost):
                 lost.append(path)
                 raise ApiError(503, "the leader has changed")
             return response

@@ -10,6 +10,7 @@ from core.levels import LEVEL_0_5
 from core.model import BackupSnapshot, NodeState, TaskState, VolumeAction, VolumeJobKind
 from core.settings.labels import STACK
 from core.settings.releases import Cause, State
+from core.settings.volumes import BACKUP_ON_MIGRATION
 from manager.queries.releases import restore_commands
 from manager.state.store.level import TooNew
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
@@ -172,3 +173,15 @@ def test_label_is_refused_while_a_manager_would_ignore_it():
     stack.mounts = [data()]
     with pytest.raises(TooNew):
         stack.send(2)
+    with pytest.raises(TooNew):
+        stack.command(VolumeAction.UPDATE, labels={BACKUP_ON_MIGRATION: "true"})
+
+
+@pytest.mark.parametrize("is_labelled", ["true", "false"])
+def test_volumes_of_one_task_share_the_backup_and_the_restore(is_labelled):
+    stack = Stack(data(), data("log", backup_on_migration=is_labelled))
+    stack.send(2)
+    stack.end_backup("data")
+    assert stack.version() == 1
+    stack.end_backup("log")
+    assert (stack.version(), len(restore_commands(release_of(stack, 2)))) == (2, 1)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from core.settings.releases import Action
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if
+from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if, unless_not_found
 from pyswarm.common import api
 
 HAZARDS = ApiPath[list[api.Hazard]]("/pyswarm/hazards")
@@ -25,6 +25,12 @@ def hazards_of(client: Client, proposal: api.Proposal) -> list[api.Hazard]:
 def check_change(client: Client, proposal: api.Proposal, warn: Callable[[str], None]) -> None:
     """Report the warnings about a change. Raise OperationFailed if the managers refuse it."""
     report(hazards_of(client, proposal), warn)
+
+
+def check_leaving(client: Client, warn: Callable[[str], None]) -> None:
+    """Report what it means for data if the daemon's node leaves its cluster."""
+    path = ApiPath[list[api.Hazard]](f"{HAZARDS}/leave")
+    report(unless_not_found(lambda: client.get(path)) or (), warn)
 
 
 def report(hazards: Sequence[api.Hazard], warn: Callable[[str], None]) -> None:

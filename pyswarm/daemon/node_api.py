@@ -84,6 +84,8 @@ class LocalNode:
     """How far a joining manager has received the cluster's state."""
     data_path: DataPath | None = None
     """The result of the probes of the UDP port; None without networks."""
+    homes: tuple[str, ...] = ()
+    """The volumes and folders whose data is on this node."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -230,11 +230,12 @@ def _remove(cluster: Cluster, service: api.Service, value: str) -> Plan:
 
 
 def _drain(cluster: Cluster, node: api.Node, value: str) -> Plan:
+    moves_volumes = bool(value)
     tasks = _tasks_on(cluster, node["ID"])
     stuck = sorted(
         cluster.services[service_id]["Spec"]["Name"]
         for service_id in tasks
-        if service_id in cluster.services and not _has_other_node(cluster, service_id, node["ID"])
+        if service_id in cluster.services and not _has_other_node(cluster, service_id, node["ID"], moves_volumes)
     )
     unchecked = sum(
         service_id in cluster.services and explanation_of(service_id) not in cluster.responses for service_id in tasks
@@ -251,7 +252,7 @@ def _drain(cluster: Cluster, node: api.Node, value: str) -> Plan:
         effect += f" For {services}, it was not checked whether another node is suitable."
     drain = _availability(cluster, node, "drain", effect, is_risky=bool(stuck or unchecked))
     labels = {key: text for key, text in (node["Spec"].get("Labels") or {}).items() if key != MOVE_ON_DRAIN}
-    if value:
+    if moves_volumes:
         labels[MOVE_ON_DRAIN] = "true"
         *command, reference = drain.command
         drain = replace(drain, command=(*command, "--move-volumes", reference), flags=_DETACH)
@@ -325,9 +326,11 @@ def _tasks_on(cluster: Cluster, node_id: str) -> Counter[str]:
     return Counter(task["ServiceID"] for task in tasks)
 
 
-def _has_other_node(cluster: Cluster, service_id: str, node_id: str) -> bool:
+def _has_other_node(cluster: Cluster, service_id: str, node_id: str, moves_volumes: bool) -> bool:
     """Return whether another node can run a task of the service. If that is unknown, return True."""
     explanation = cluster.response(explanation_of(service_id))
     if explanation is None:
         return True
-    return any(node["ID"] != node_id and not node["Objections"] for node in explanation["Nodes"])
+    resolved = {"volumes"} if moves_volumes else set()
+    others = (node for node in explanation["Nodes"] if node["ID"] != node_id)
+    return any(resolved.issuperset(item["Filter"] for item in node["Objections"]) for node in others)

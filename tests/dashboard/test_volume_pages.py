@@ -1,5 +1,6 @@
 """The pages about volumes in a browser, with a cluster in memory."""
 
+import json
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -13,7 +14,8 @@ from playwright.async_api import Browser, Page, expect
 from core.model import CopyKind, NodeState, VolumeAction, VolumeCopy
 from tests.dashboard.dashboards import Dashboard, run_dashboard
 from tests.dashboard.test_pages import CHECKS_OF_COLORS, EVERY_CHECK, MARKUP, open_without_reload
-from tests.support.memory.volume_agents import MIB, run_database
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.volume_agents import MIB, VolumeAgents, run_database
 from tests.support.memory.volume_cluster import mount
 from tests.support.servers.browser import start_browser, visit
 
@@ -82,6 +84,35 @@ async def test_lost_home_and_failed_backup_need_attention_with_their_commands(pa
     await expect(problems).to_have_count(0)
 
 
+async def test_dialogs_say_what_a_change_does_to_data(page: Page, dashboard: Dashboard):
+    agents = VolumeAgents(dashboard.cluster)
+    await agents.add("w1")
+    for target in ("/old", "/new"):
+        db = {
+            "image": "db",
+            "volumes": [f"data:{target}"],
+            "deploy": {"placement": {"constraints": ["node.role==worker"]}},
+        }
+        file = json.dumps({"services": {"db": db}, "volumes": {"data": {}}})
+        await PyswarmCli(dashboard.path)("stack", "deploy", "-d", "--resolve-image=never", "-c-", "shop", stdin=file)
+        await agents.follow_orders()
+    dialog = page.get_by_role("dialog")
+    for path, button, value, note in (
+        ("/service/shop_db", "Scale", "2", "several replicas of shop_db may write to volume shop_data"),
+        ("/service/shop_db", "Restart", "", "shop_db is down while it restarts"),
+        ("/service/shop_db", "Remove", "", "stops serving volume shop_data on w1"),
+        ("/stack/shop/releases", "Roll back", "", "gets volume shop_data at /old instead of /new"),
+    ):
+        if not page.url.endswith(path):
+            await open_without_reload(page, path)
+        await page.get_by_role("button", name=button).click()
+        if value:
+            await dialog.get_by_label("Tasks").fill(value)
+        await expect(dialog).to_contain_text(note)
+        await expect(dialog.get_by_role("button", name=button, exact=True)).to_have_class("risky")
+        await dialog.get_by_role("button", name="Cancel").click()
+
+
 async def test_drain_moves_the_volumes_on_request_and_shows_the_progress(page: Page, dashboard: Dashboard):
     agents = await run_database(dashboard.cluster, mount(placement="pin"))
     await open_without_reload(page, "/node/w1")
@@ -94,6 +125,8 @@ async def test_drain_moves_the_volumes_on_request_and_shows_the_progress(page: P
     await check_accessibility(page)
     await dialog.get_by_label("Move its volumes").check()
     await expect(dialog).to_contain_text("pyswarm node update --availability drain --move-volumes w1")
+    await expect(dialog).to_contain_text("volume data moves to another node")
+    await expect(dialog.get_by_role("button", name="Drain", exact=True)).not_to_have_class("risky")
     await dialog.get_by_role("button", name="Drain", exact=True).click()
     await expect(page.locator("#result")).to_contain_text("Done")
     await agents.follow_orders(2, is_done=False, copied=62, total=100)

@@ -45,7 +45,7 @@ from pyswarm.cli.parsing.options import (
 )
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.data_path import data_path_warnings
-from pyswarm.client.hazards import check_change
+from pyswarm.client.hazards import check_change, check_leaving
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
@@ -395,6 +395,7 @@ def _print_progress(client: Client, done: threading.Event) -> None:
 @click.pass_obj
 def leave(client: Client, force: bool) -> None:
     require_one_node(client, "leave")
+    check_leaving(client, print_once)
     response = client.post(ApiPath[api.Warnings | None]("/swarm/leave"), query={"force": force})
     click.echo("Node left the swarm.")
     for warning in (response or {}).get("Warnings") or ():
@@ -422,6 +423,8 @@ def update(ctx: click.Context, /, autolock: bool | None, **settings: FlagValue) 
     was_locked = encryption.get("AutoLockManagers", False)
     if autolock is not None:
         encryption["AutoLockManagers"] = autolock
+    if placement := settings["volume_placement"]:
+        check_change(client, {"VolumePlacement": placement}, print_once)
     if settings["backup"] is not None:
         check_change(client, {"ClusterBackup": spec["Backup"]}, print_once)
     client.post("/swarm/update", spec, {"version": current["Version"]["Index"]})

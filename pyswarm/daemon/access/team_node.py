@@ -34,7 +34,7 @@ class TeamNode(AdminNodeCalls):
         return self._control.visible.view
 
     def status(self) -> LocalNode:
-        return replace(self._node.status(), error="", warnings=(), data_path=None)
+        return replace(self._node.status(), error="", warnings=(), data_path=None, homes=())
 
     def networks(self) -> tuple[()]:
         return ()

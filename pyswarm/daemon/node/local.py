@@ -376,6 +376,7 @@ class LocalNodeApi:
             warnings=member.warnings,
             join_progress=member.join_progress,
             data_path=member.data_path,
+            homes=member.volumes.homes,
         )
 
     def has_several_addresses(self) -> bool:

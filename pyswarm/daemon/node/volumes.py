@@ -51,6 +51,7 @@ class VolumeServices:
         }
         self._reconciler = VolumeReconciler(self.storage, jobs, clock)
         self._paths = PathWatch()
+        self._orders = VolumeOrders()
         self.volume_guard = PathGuard(
             ClaimGuard(self.storage, self._reconciler, find_task), self._paths, has_assignments
         )
@@ -60,7 +61,15 @@ class VolumeServices:
         programs = filter(shutil.which, (RSYNC, RESTIC))
         return (HOMES, PATHS, BACKUP_CHECKS, PARTNERS, *programs)
 
+    @property
+    def homes(self) -> tuple[str, ...]:
+        """The volumes and folders whose data is on this node, by the managers' last orders."""
+        volumes = [home.name for home in self._orders.homes if home.is_home and home.has_data]
+        folders = [item.path for item in self._orders.paths if item.is_home and item.data and not item.data.is_network]
+        return (*sorted(volumes), *sorted(folders))
+
     def offer(self, orders: VolumeOrders, send: Send) -> None:
+        self._orders = orders
         self._paths.offer(orders.paths, send)
         self._reconciler.offer(orders, self._paths.report_volumes)
 

@@ -95,6 +95,7 @@ async def test_deployment_warns_of_a_renamed_volume_and_of_the_restart(stack, sh
         ("service rm shop_db", "shop_db is removed, and stops serving volume shop_data on w1"),
         ("stack rm --volumes shop", "this deletes the data of volume shop_data on w1. No backup of it is known"),
         ("node update --availability drain w1", "volume shop_data stays on w1, so the tasks of shop_db stop"),
+        ("update --volume-placement any", "with this placement, tasks may start on another node without the data"),
         ("volume forget shop_data", "the tasks of shop_db restart with an empty volume"),
         ("volume update shop_data --sharing all", "volume shop_data now allows several writers"),
     ],
@@ -107,6 +108,12 @@ async def test_command_warns_before_its_change_is_stored(pyswarm, shop, cluster,
     result = await pyswarm.run(*line.split())
     assert result.stderr.startswith(f"WARNING: {warning}")
     assert "the store is closed" in result.stderr
+
+
+async def test_leave_names_the_node_s_data_first(pyswarm, node, cluster):
+    node.local = replace(node.local, homes=("shop_data", "/srv/data"))
+    refused = await pyswarm.run("leave")
+    assert refused.stderr.startswith("WARNING: this node has the data of shop_data, /srv/data.")
 
 
 async def test_only_changes_that_restart_the_database_have_a_warning(pyswarm, shop):

@@ -198,7 +198,11 @@ async def test_stack_rm_keeps_the_volume_and_volume_rm_deletes_it(pyswarm, nodes
         "Volume shop_data stays on w1. To delete its data: pyswarm volume rm shop_data",
     ]
     failed = await nodes.run("volume rm shop_data", error="it is in use")
-    assert (failed.exit, failed.stderr) == (1, "cannot delete the data of shop_data: it is in use\n")
+    assert failed.exit == 1
+    assert failed.stderr.splitlines() == [
+        "WARNING: this deletes the data of volume shop_data on w1. No backup of it is known",
+        "cannot delete the data of shop_data: it is in use",
+    ]
     assert (await nodes.run("volume rm shop_data")).lines[-1] == "Removed shop_data."
     assert nodes.volume is None
 

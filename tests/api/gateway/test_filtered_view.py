@@ -15,6 +15,8 @@ from proto.streams_pb2 import ContainerFacts, EngineResponse, StreamFrame
 from pyswarm.dashboard.views.reasons import with_commands
 from tests.api.gateway.calls import call
 from tests.support.gateway import RunningGateway
+from tests.support.memory.volume_agents import run_database
+from tests.support.memory.volume_cluster import mount
 
 
 def service(name: str, image: str = "busybox", **container) -> dict:
@@ -95,6 +97,14 @@ async def test_deployer_gets_the_same_advice_as_an_admin(ana, session, pyswarm) 
     for method, path, body in (("POST", "/pyswarm/services/volumes", spec), ("GET", "/pyswarm/findings", None)):
         path += '?filters={"stack":["shop"]}'
         assert await call(ana, method, path, body) == await call(session, method, f"http://d{path}", body)
+
+
+async def test_hazards_name_nothing_of_other_teams(gateway: RunningGateway, ana, session) -> None:
+    await run_database(gateway.cluster, mount())
+    proposal = {"Removed": ["db"], "RemovedNode": "w1", "Volumes": [{"Name": "data", "Action": "remove"}]}
+    assert "volume data on w1" in (await call(session, "POST", "http://d/pyswarm/hazards", proposal))[1]
+    status, text = await call(ana, "POST", "/pyswarm/hazards", proposal)
+    assert (status, json.loads(text)) == (200, [])
 
 
 async def test_audit_names_the_object_that_a_prefix_means_to_the_user(gateway: RunningGateway, ana, pyswarm) -> None:

@@ -8,10 +8,12 @@ from contextlib import redirect_stderr, redirect_stdout
 import pytest
 
 from pyswarm.cli.main import main
+from pyswarm.cli.output.printing import print_once
 from tests.support.commands.docker_cli import Result
 
 
 def pyswarm(arguments: str, stdin: str = "") -> Result:
+    print_once.cache_clear()
     out, err = io.TextIOWrapper(io.BytesIO(), "utf-8"), io.StringIO()
     with pytest.MonkeyPatch.context() as patch, redirect_stdout(out), redirect_stderr(err):
         patch.delenv("CI", raising=False)  # deployments from CI have further checks

@@ -2,16 +2,31 @@
 
 from aiohttp import web
 
+from core.settings.hazards import HazardCode
+from core.words import shortened
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import flag, node_of
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.joining import read_join
 
+_LONGEST_LIST = 300
+"""In bytes."""
+
 
 async def join(request: web.Request) -> web.Response:
     await node_of(request).join(read_join(await read_body(request)))
     return done()
+
+
+async def hazards_of_leaving(request: web.Request) -> web.Response:
+    """Return the hazards of leaving the cluster. They follow from the managers' last orders, so a worker knows them."""
+    homes = node_of(request).status().homes
+    if not homes:
+        return json_response([])
+    names = shortened(", ".join(homes), _LONGEST_LIST)
+    message = f"this node has the data of {names}. Their tasks stop, and the data does not move to another node"
+    return json_response([api.Hazard(Code=HazardCode.STOPPED, Message=message, Refusal="", Service="", Volume="")])
 
 
 async def leave(request: web.Request) -> web.Response:

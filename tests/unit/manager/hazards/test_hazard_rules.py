@@ -1,0 +1,172 @@
+"""The rules, for other shapes than those in the tests of the commands."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import (
+    Availability,
+    ContainerStatus,
+    HostPath,
+    HostPathSpec,
+    Mount,
+    MountType,
+    Placement,
+    Release,
+    ReleaseOptions,
+    ServiceMode,
+    VolumeOptions,
+)
+from core.model.releases import Origin
+from core.settings.labels import STACK
+from core.settings.paths import SHARED
+from core.settings.releases import State
+from manager.hazards.judge import hazards_of
+from manager.hazards.proposal import Deployment, Proposal
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+
+NFS = mount(options={"type": "nfs"})
+FOLDER = Mount(MountType.BIND, "/srv/data", "/data")
+PER_SLOT = replace(mount("data-{{.Task.Slot}}"), target="/data")
+SUBPATH = replace(mount(), volume=VolumeOptions(subpath="18"))
+
+
+@pytest.fixture
+def cluster():
+    return VolumeCluster()
+
+
+def service(name, *mounts, replicas=1, **container):
+    spec = using(*mounts, name=name, replicas=replicas)
+    task = replace(spec.task, container=replace(spec.task.container, **container))
+    return replace(spec, task=task, labels={STACK: "shop"})
+
+
+def judge(cluster, code, *specs, **fields):
+    proposal = Proposal({spec.name: spec for spec in specs}, **fields)
+    return [hazard for hazard in hazards_of(cluster.store, proposal) if hazard.code == code]
+
+
+def verdict(hazards):
+    if not hazards:
+        return "silent"
+    return "refused" if hazards[0].refusal else "warned"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (service("db", NFS), service("pg", NFS), "refused"),
+        (service("db", PER_SLOT, replicas=2), service("pg", PER_SLOT, replicas=2), "refused"),
+        (service("db", image="pyswarm.invalid/shop/db"), service("pg", image="pyswarm.invalid/shop/pg"), "refused"),
+        (service("db"), replace(service("pg"), mode=ServiceMode.GLOBAL, replicas=None), "refused"),
+        (service("db"), service("pg", image="other"), "warned"),
+        (service("db"), service("pg", args=("backup",)), "warned"),
+        (service("db"), service("pg", mount(sharing="all")), "warned"),
+        (service("db"), service("pg", mount(read_only=True)), "silent"),
+        (service("db"), service("pg", SUBPATH), "silent"),
+        (service("db", replicas=0), service("pg"), "silent"),
+    ],
+)
+def test_new_writer_beside_a_service_that_has_left_the_files(cluster, old, new, expected):
+    cluster.deploy(old)
+    assert verdict(judge(cluster, "second-writer", new, deployment=Deployment("shop"))) == expected
+
+
+def test_folder_with_a_home_counts_like_a_volume(cluster):
+    cluster.deploy(service("db", FOLDER))
+    home = HostPath("p", spec=HostPathSpec("/srv/data"), node_id="a", hostname="a", is_home=True)
+    cluster.write(lambda tx: tx.create(home))
+    renamed, shop = service("pg", FOLDER), Deployment("shop")
+    assert verdict(judge(cluster, "second-writer", renamed, deployment=shop)) == "refused"
+    (pruned,) = judge(cluster, "second-writer", renamed, deployment=shop, removed=["db"])
+    assert "while db is still stopping" in pruned.message
+    assert judge(cluster, "hidden", adopted_paths={"/srv/data": cluster.node("b")})
+    assert not judge(cluster, "hidden", adopted_paths={"/srv/data": cluster.node("a")})
+
+
+@pytest.mark.parametrize(
+    ("mounts", "text"),
+    [
+        ([FOLDER], "volume data is no longer mounted by db"),
+        ([SUBPATH], "another subpath"),
+        ([mount(), replace(mount("log"), target="/data/wal")], "at /data/wal hides"),
+    ],
+)
+def test_changed_mount_hides_data(cluster, mounts, text):
+    cluster.deploy(service("db"))
+    (hazard,) = judge(cluster, "hidden", service("db", *mounts))
+    assert text in hazard.message
+    assert not judge(cluster, "hidden", service("db", replace(mount(), target="/data/"), mount("database")))
+
+
+def test_service_that_returns_with_another_volume_is_told_of_its_old_one(cluster):
+    db = cluster.deploy(service("db"))
+    cluster.write(lambda tx: tx.delete(type(db), db.id))
+    assert judge(cluster, "hidden", service("db", mount("new")))
+    assert not judge(cluster, "hidden", service("db"))
+
+
+def test_scaling_down_names_the_volumes_of_the_removed_slots(cluster):
+    cluster.deploy(service("db", PER_SLOT, replicas=3))
+    (hazard,) = judge(cluster, "stopped", service("db", PER_SLOT, replicas=2))
+    assert "stops serving volume data-3 on" in hazard.message
+
+
+def test_weaker_settings_have_warnings(cluster):
+    cluster.add_target()
+    cluster.deploy(service("db", mount(backup="offsite")))
+    assert [item.message for item in judge(cluster, "settings", service("db"))] == ["volume data gets no more backups"]
+    assert judge(cluster, "split", service("db", mount(placement="any")))
+    assert judge(cluster, "split", volume_placement="prefer")
+    assert not judge(cluster, "split", volume_placement="move")
+
+
+def test_node_label_that_evicts_a_database_has_a_warning(cluster):
+    spec = service("db")
+    cluster.deploy(replace(spec, task=replace(spec.task, placement=Placement(constraints=("node.labels.db!=no",)))))
+    home = cluster.node(cluster.volume().node_id)
+    assert not judge(cluster, "stopped", updated_node=home)
+    assert judge(cluster, "stopped", updated_node=replace(home, spec=replace(home.spec, labels={"db": "no"})))
+
+
+@pytest.mark.parametrize(("volume", "expected"), [(mount(), "warned"), (NFS, "silent")])
+def test_drain_of_a_replica_with_its_node_s_own_volume(cluster, volume, expected):
+    cluster.deploy(service("web", volume, replicas=3))
+    node = cluster.node("a")
+    drained = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
+    assert verdict(judge(cluster, "split", updated_node=drained)) == expected
+
+
+def test_rebalance_leaves_a_written_path_unless_it_is_shared(cluster):
+    cluster.deploy(service("own", FOLDER, replicas=2))
+    cluster.deploy(replace(service("shared", FOLDER, replicas=2), labels={SHARED: "/data"}))
+    cluster.deploy(service("nfs", NFS, replicas=2))
+    (hazard,) = judge(cluster, "left-over", rebalanced=["own", "shared", "nfs"])
+    assert hazard.message.startswith("own stays where it is")
+
+
+def test_first_mount_at_an_image_s_volume_starts_without_its_data(cluster):
+    task = cluster.only_task(cluster.deploy(service("db", mount("other"))))
+    status = replace(task.status, container=ContainerStatus(image_volumes=("/data",)))
+    cluster.write(lambda tx: tx.update(replace(task, status=status)))
+    assert "is lost" in judge(cluster, "unnamed-volume", removed=["db"])[0].message
+    assert "does not get the present data" in judge(cluster, "unnamed-volume", service("db"))[0].message
+
+
+@pytest.mark.parametrize(
+    ("origin", "expected"),
+    [
+        (Origin("first", (), "./wiki/docker/"), "silent"),
+        (Origin("first", ("fork",), "./wiki/docker/"), "warned"),
+        (Origin("first", ("remote",), "./shop/docker/"), "warned"),
+        (Origin(folder="shop/docker"), "warned"),
+        (Origin("other", ("other",), "./wiki/docker/"), "refused"),
+    ],
+)
+def test_only_a_clearly_different_repository_is_refused(cluster, origin, expected):
+    cluster.deploy(service("db"))
+    options = ReleaseOptions(origin=Origin("first", ("remote",), "./wiki/docker/"))
+    cluster.write(lambda tx: tx.create(Release("r", stack="shop", number=1, state=State.SUCCEEDED, options=options)))
+    deployment = Deployment("shop", origin=origin, is_named_by_folder=True)
+    assert verdict(judge(cluster, "other-project", deployment=deployment)) == expected

@@ -107,9 +107,13 @@ def _confidential(view: View, finding: Finding) -> set[str]:
 
 
 def _values_in(view: View, spec: ServiceSpec) -> Iterator[str]:
-    """Yield the value of each environment variable, and each line of each secret."""
+    """Yield the value of each environment variable, also of hooks, and each line of each secret."""
     container = spec.task.container
-    for variable in container.env:
+    variables = list(container.env)
+    if container.run_options is not None:
+        for hook in (*container.run_options.post_start, *container.run_options.pre_stop):
+            variables += hook.env
+    for variable in variables:
         yield variable.partition("=")[2]
     for reference in container.secrets:
         if secret := view.secret(reference.secret_id):

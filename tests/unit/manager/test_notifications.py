@@ -6,7 +6,17 @@ from functools import partial
 import pytest
 
 from core.clock import SECOND
-from core.model import ContainerSpec, NodeState, Notifier, NotifierSpec, Placement, TaskState, TaskStatus
+from core.model import (
+    ContainerSpec,
+    Hook,
+    NodeState,
+    Notifier,
+    NotifierSpec,
+    Placement,
+    RunOptions,
+    TaskState,
+    TaskStatus,
+)
 from manager.diagnosis import status_of
 from manager.diagnosis.cluster import merged, of_objects
 from manager.notifications.causes import Problem, problems_in
@@ -117,8 +127,13 @@ def test_many_problems_give_a_summary_and_a_full_queue_says_what_it_has_dropped(
     assert "3 earlier messages had to be dropped" in next_message(cluster.notifier).body
 
 
-def test_message_has_no_value_of_a_variable_and_no_active_mention(cluster):
-    container = ContainerSpec(image="busybox", env=("PASSWORD=hunter2 and more",))
+@pytest.mark.parametrize("stage", ["", "post_start", "pre_stop"])
+def test_message_has_no_value_of_a_variable_and_no_active_mention(cluster, stage):
+    variables = ("PASSWORD=hunter2 and more",)
+    container = ContainerSpec(image="busybox", env=variables)
+    if stage:
+        hooks = {stage: (Hook(("true",), env=variables),)}
+        container = ContainerSpec(image="busybox", run_options=RunOptions(**hooks))
     web = cluster.create(spec(container=container))
     for _ in range(3):
         (task,) = cluster.live(web.id)

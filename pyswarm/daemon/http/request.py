@@ -47,8 +47,6 @@ class NodeForAdmins(PermissionDenied):
 
 SCOPE: web.RequestKey[Scope] = web.RequestKey("scope")
 """Set by the dispatcher. There is no default, so a request without it reaches nothing."""
-NODE: web.AppKey[NodeApi] = web.AppKey("node")
-"""Only the native executor's private socket has this key. Other handlers call `node_of`."""
 ENGINE_VERSION: web.AppKey[EngineVersion] = web.AppKey("engine_version")
 JSON_CACHE: web.AppKey[JsonCache] = web.AppKey("json_cache")
 _MOMENT = re.compile(r"(\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)

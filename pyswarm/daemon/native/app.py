@@ -9,9 +9,9 @@ from core.late_imports import import_late
 from pyswarm.daemon.api.app import show_errors
 from pyswarm.daemon.api.start_endpoints import router_of
 from pyswarm.daemon.http.errors import ApiError
-from pyswarm.daemon.http.request import MAX_BODY, NODE
+from pyswarm.daemon.http.request import MAX_BODY
 from pyswarm.daemon.native import system
-from pyswarm.daemon.native.lookup import BACKEND, SESSIONS
+from pyswarm.daemon.native.lookup import BACKEND, NODE, SESSIONS
 from pyswarm.daemon.node_api import NodeApi
 from worker.engine_calls.compatibility import API_VERSION
 from worker.executor.backend import Backend

@@ -16,9 +16,9 @@ from core.programs import run_program
 from manager.control.filters import has_labels
 from pyswarm.common.http import JSON, as_json, json_response
 from pyswarm.daemon.api.handlers.logs import read_log_options, stream_log
-from pyswarm.daemon.http.request import NODE, flag
+from pyswarm.daemon.http.request import flag
 from pyswarm.daemon.native import descriptions
-from pyswarm.daemon.native.lookup import backend_of, container_of, known_filters, running_container
+from pyswarm.daemon.native.lookup import NODE, backend_of, container_of, known_filters, running_container
 from pyswarm.daemon.wire.json_types import ZERO_TIME, Json, show_time
 from worker.executor.native import logs as native_logs
 from worker.executor.native.container import NativeContainer

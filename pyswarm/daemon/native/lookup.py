@@ -9,11 +9,13 @@ from aiohttp import web
 from core.errors import InvalidArgument, NotFound, Unavailable
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import filters
+from pyswarm.daemon.node_api import NodeApi
 from worker.executor.backend import Backend
 from worker.executor.native.backend import NativeBackend
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.execs.session import Session
 
+NODE: web.AppKey[NodeApi] = web.AppKey("node")
 BACKEND: web.AppKey[Callable[[], Backend | None]] = web.AppKey("backend")
 SESSIONS: "web.AppKey[dict[str, asyncio.Future[Session | None]]]" = web.AppKey("sessions")
 """The commands that have a client, by their ids. The result is None if the command cannot run."""

@@ -4,8 +4,8 @@ from aiohttp import web
 
 from core.errors import NotFound
 from pyswarm.common.http import json_response
-from pyswarm.daemon.http.request import NODE, filters
-from pyswarm.daemon.native.lookup import backend_of
+from pyswarm.daemon.http.request import filters
+from pyswarm.daemon.native.lookup import NODE, backend_of
 from pyswarm.daemon.proxy.engine_networks import PREDEFINED, matches
 from pyswarm.daemon.wire.json_types import Json
 from worker.network.engine import LABEL, engine_name

@@ -84,17 +84,18 @@ async def test_foreign_name_in_a_body_is_refused_before_other_checks(gateway: Ru
         assert "none of your teams" in (await call(ana, "POST", path, body))[1], path
 
 
-async def test_deployer_gets_the_same_advice_as_an_admin(ana, session, pyswarm) -> None:
+async def test_deployer_gets_the_same_advice_as_an_admin(gateway, ana, session, pyswarm) -> None:
     await pyswarm("router", "update", "--image", "haproxy:3")
     await pyswarm("secret", "create", "restic", "-", stdin="RESTIC_PASSWORD=x\n")
     await pyswarm("volume", "target", "create", "--secret", "restic", "offsite", "s3:https://host.test/b")
     await pyswarm("team", "update", "shop", "--allow", "backup:offsite")
+    deployer = await gateway.session(await gateway.add_user("bo", "deployer:shop"))  # the update closes ana's session
     options = {"Labels": {"pyswarm.volume.backup": "offsite"}}
     spec = service("shop_db", Mounts=[{"Type": "volume", "Source": "shop_v", "Target": "/v", "VolumeOptions": options}])
     await pyswarm("service", "update", "--detach", "--route-add", "shop.test:80", "shop_web")
     for method, path, body in (("POST", "/pyswarm/services/volumes", spec), ("GET", "/pyswarm/findings", None)):
         path += '?filters={"stack":["shop"]}'
-        assert await call(ana, method, path, body) == await call(session, method, f"http://d{path}", body)
+        assert await call(deployer, method, path, body) == await call(session, method, f"http://d{path}", body)
 
 
 async def test_audit_names_the_object_that_a_prefix_means_to_the_user(gateway: RunningGateway, ana, pyswarm) -> None:

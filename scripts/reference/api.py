@@ -54,7 +54,8 @@ def blocks() -> Iterator[str]:
     )
     yield (
         "`Swarm` in `/info` also has `JoinProgress` while a manager receives the cluster's state, and "
-        "`HasSeveralAddresses` outside a cluster, if `init` needs `--advertise-addr`. During `pyswarm migrate move`, "
+        "`HasSeveralAddresses` outside a cluster, if `init` needs `--advertise-addr`. `HasDockerSwarm` is present "
+        "if the node's engine is part of a Docker Swarm. During `pyswarm migrate move`, "
         "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports."
     )
     yield "## pyswarm's own routes"

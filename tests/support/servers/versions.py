@@ -8,6 +8,8 @@ import signal
 import subprocess
 import sys
 import tarfile
+import tomllib
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -18,6 +20,7 @@ from tests.support.waiting import wait_for
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests" / "released"
 """The folder with an archive of each released version. Git is not used, because a clone may lack old commits."""
+THIS_VERSION = version("pyswarm-orchestrator")
 
 
 class Release(NamedTuple):
@@ -41,7 +44,22 @@ def unpack(release: Release, folder: Path) -> Path:
     with tarfile.open(RELEASED / f"{release.commit}.tar.xz") as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 of Debian 12 has no filters
         archive.extractall(folder)
+    _write_metadata(folder)
     return folder
+
+
+def version_in(source: Path) -> str:
+    """Return the version number that the code in the folder `source` reports, such as `0.3.0.dev0`."""
+    settings = tomllib.loads((source / "pyproject.toml").read_text())
+    return settings["project"]["version"]
+
+
+def _write_metadata(source: Path) -> None:
+    """Write the package's metadata. Without it, the code would report the number of the installed version."""
+    number = version_in(source)
+    folder = source / f"pyswarm_orchestrator-{number}.dist-info"
+    folder.mkdir(exist_ok=True)
+    (folder / "METADATA").write_text(f"Metadata-Version: 2.1\nName: pyswarm-orchestrator\nVersion: {number}\n")
 
 
 class Daemon:

@@ -1,4 +1,4 @@
-"""A port with a host address answers on this address only, also while a node runs the last release."""
+"""A port with a host address answers on this address only, also while a node runs version 0.2.0."""
 
 import sys
 from collections.abc import Iterator

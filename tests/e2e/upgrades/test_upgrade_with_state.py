@@ -1,128 +1,188 @@
-"""A cluster of version 0.3.0 that uses all features is upgraded node by node, and its backup is restored."""
+"""Clusters of released versions that use all features are upgraded node by node, and their backups are restored."""
 
-import json
+import shutil
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.lab.routes import compose_backend, wait_for_status
-from tests.support.lab.stored_images import layer_of, push, runnable
-from tests.support.lab.volumes import volumes
-from tests.support.servers.versions import RELEASE_0_3, unpack
+from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create
+from tests.e2e.upgrades.blog_team import (
+    KEEP_RELEASES,
+    check_limits,
+    check_rollback,
+    create_team,
+    deploy_two_releases,
+    through_gateway,
+    wait_for_gateway,
+)
+from tests.e2e.upgrades.installations import Command, upgrade
+from tests.e2e.upgrades.shop_stack import ShopStack
+from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.shop import steady_requests
+from tests.support.servers.receivers import Receiver, web_hook
+from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
-URL = "https://shop.test/"
-PASSPHRASE = b"correct horse battery staple"
-LONG_RUNNING = ("shop_web", "shop_store", "shop_side")
-SHOW = "cat /stored /project/file; test -e /data/row || echo $$RANDOM$$RANDOM >/data/row; cat /data/row"
+PASSPHRASE = "correct horse battery staple"
+ANAS_SETTINGS = {"XDG_CONFIG_HOME": "/srv/host/ana"}
+TEST_MESSAGE = "Test of pyswarm"
+PROBLEM = "Problem: service stuck"
+ALL_CLEAR = "Resolved: service stuck"
 
 
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    source = unpack(RELEASE_0_3, tmp_path / "released")
-    with new_hosts(managers=1, workers=2) as hosts:
+@contextmanager
+def released_cluster(source: Path, *settings: str, managers: int = 1, workers: int = 2) -> Iterator[Cluster]:
+    """Create a cluster with the code in `source`. The last host stays outside, as a laptop and a spare server."""
+    with new_hosts(managers, workers) as cluster:
+        members = cluster.hosts[:-1]
+        for host in members:
+            cluster.start_daemon_from(source, host.name)
+        cluster.form(*LONG_HEARTBEAT, *settings, hosts=members)
+        yield cluster
+
+
+def cause_problem(cluster: Cluster) -> None:
+    create(cluster, "stuck", "sleep 1d", "--no-resolve-image", "--constraint", "node.hostname==none")
+
+
+def check_test_message(admin: Command, receiver: Receiver) -> None:
+    before = receiver.titles.count(TEST_MESSAGE)
+    admin.run("notify", "test", "ops")
+    assert receiver.titles.count(TEST_MESSAGE) == before + 1
+
+
+def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
+    source = unpack(RELEASE_0_4, tmp_path / "released")
+    with released_cluster(source, *KEEP_RELEASES) as cluster, web_hook(GATEWAY) as receiver:
+        manager = cluster.host("m1")
+        spare = cluster.host("w2")
+        old_admin = Command(manager, source)
+        new_admin = Command(manager)
+        old_ana = Command(spare, source, ANAS_SETTINGS)
+        new_ana = Command(spare, variables=ANAS_SETTINGS)
+
+        # Version 0.4.0 writes the state, and the file with Ana's token.
+        target = tmp_path / "nas"
+        credentials = add_target(cluster, target, "_cluster", "shop_data")
+        invitation = create_team(old_admin)
+        old_admin.run("notify", "add", "ops", "-", stdin=receiver.url)
+        wait_for_gateway(cluster, "m1")
+        old_ana.run("login", stdin=invitation)
+        deploy_two_releases(old_ana)
+        shop = ShopStack(cluster, old_admin, tmp_path / "shop")
+        old_admin.run("update", "--backup", "nas every=1d")
+        old_admin.run("backup")
+        old_backups = shutil.copytree(target, tmp_path / "old-backups")
+
+        # The new client uses the old daemon.
+        shop.check_same_file_restarts_no_task(new_admin)
+        check_rollback(new_ana, 1)
+
+        with steady_requests(manager.address) as requests:
+            # The old client uses a new manager with an old worker.
+            upgrade(cluster, "m1")
+            cause_problem(cluster)  # early, because its message takes half a minute
+            shop.check_runs_unchanged()
+            wait_for_gateway(cluster, "m1")
+            check_rollback(old_ana, 2)
+            check_limits(old_ana)
+            check_test_message(old_admin, receiver)
+
+            upgrade(cluster, "w1")
+            shop.check_runs_unchanged()
+        assert requests.bodies
+        assert not requests.failures
+
+        # All have the new version.
+        check_rollback(new_ana, 1)
+        check_limits(new_ana)
+        shop.check_same_file_restarts_no_task(new_admin)
+        shop.check_volume_is_restored(new_admin)
+        wait_for("the problem is reported", lambda: PROBLEM in receiver.titles)
+
+        # The cluster is lost. Its target gets the earlier content, so that no backup of the new version is read.
         for name in ("m1", "w1"):
-            hosts.start_daemon_from(source, name)
-        hosts.form(*LONG_HEARTBEAT, hosts=hosts.hosts[:2])
-        yield hosts
+            cluster.host(name).destroy()
+        shutil.rmtree(target)
+        old_backups.rename(target)
+        check_recovery(cluster, target, credentials, shop, receiver)
 
 
-def write_project(folder: Path, image: str) -> None:
-    quick = {"image": image, "stop_grace_period": "0s"}
-    services = {
-        "web": compose_backend({"host": "shop.test", "port": 80}) | {"stop_grace_period": "1s"},
-        "store": quick
-        | {
-            "command": ["sh", "-c", f"{SHOW}; exec sleep 1d"],
-            "volumes": ["data:/data", "./project:/project:ro"],
-            "deploy": {"placement": {"constraints": ["node.role==worker"]}},
-        },
-        "side": quick | {"command": "sleep 1d", "network_mode": "service:store"},
-        "report": quick | {"command": "true", "x-cron": "*/5 * * * * *"},
-    }
-    (folder / "project").mkdir(parents=True)
-    (folder / "project/file").write_text("from the project\n")
-    data = {"labels": {"pyswarm.volume.backup": "nas"}}
-    (folder / "compose.yml").write_text(json.dumps({"services": services, "volumes": {"data": data}}))
+def check_recovery(cluster: Cluster, target: Path, credentials: Path, shop: ShopStack, receiver: Receiver) -> None:
+    admin = Command(cluster.host("w2"))
+    admin.run("recover", "--yes", "--credentials", str(credentials), "--advertise-addr", "eth0", str(target))
+    shop.check_state("w2")
+    shop.check_files("w2")
+    check_test_message(admin, receiver)
+    token = admin.run("user", "token", "ana")  # a recovery drops all tokens
+    ana = through_gateway(admin, token, cluster, "w2")
+    check_rollback(ana, 1)
+    check_limits(ana)
 
 
-def stored_state(cluster: Cluster, manager: str) -> dict[str, Any]:
-    api = cluster.api(manager)
-    return {
-        "services": {service["ID"]: service["Spec"] for service in api.get("/services") if _is_of_stack(service)},
-        "certificates": {each["ID"]: each["NotAfter"] for each in api.get("/pyswarm/certificates")},
-        "images": sorted(image["Reference"] for image in api.get("/pyswarm/images") if "app" in image["Reference"]),
-        "targets": [target["Spec"] for target in api.get("/pyswarm/backup-targets")],
-        "volumes": {name: (volume["ID"], volume["Labels"]) for name, volume in volumes(cluster, manager).items()},
-    }
+@pytest.mark.nightly
+def test_state_of_0_4_works_while_the_managers_have_different_versions(tmp_path: Path) -> None:
+    source = unpack(RELEASE_0_4, tmp_path / "released")
+    with released_cluster(source, *KEEP_RELEASES, managers=3, workers=1) as cluster, web_hook(GATEWAY) as receiver:
+        old_admin = Command(cluster.host("m1"), source)
+        old_client = Command(cluster.host("w1"), source)
+        new_client = Command(cluster.host("w1"))
+        create_team(old_admin)
+        token = old_admin.run("user", "token", "ana")
+        old_admin.run("notify", "add", "ops", "-", stdin=receiver.url)
+        cause_problem(cluster)
+        deploy_two_releases(through_gateway(old_client, token, cluster, "m1"))
+        wait_for("the problem is reported", lambda: PROBLEM in receiver.titles)
+
+        def check_manager(name: str) -> None:
+            for client, release in ((old_client, 1), (new_client, 2)):
+                ana = through_gateway(client, token, cluster, name)
+                check_rollback(ana, release)
+                check_limits(ana)
+            check_test_message(Command(cluster.host(name)), receiver)
+
+        # A new follower forwards to the old leader.
+        upgrade(cluster, "m2")
+        assert cluster.leader() == "m1"
+        check_manager("m2")
+
+        # The old follower forwards to a new leader.
+        upgrade(cluster, "m3")
+        cluster.stop_daemon("m1")
+        wait_for("another manager leads", lambda: cluster.leader() != "m1")
+        cluster.start_daemon_from(source, "m1")
+        cluster.wait_ready(3)
+        cluster.pyswarm("m1", "service", "rm", "stuck")
+        check_manager("m1")
+        assert cluster.leader() != "m1"
+
+        # The new leader closes the problem that the old one has reported.
+        upgrade(cluster, "m1")
+        check_manager("m1")
+        wait_for("the all-clear is sent", lambda: ALL_CLEAR in receiver.titles)
+        assert receiver.titles.count(PROBLEM) == 1
 
 
-def _is_of_stack(service: Any) -> bool:
-    return bool(service["Spec"]["Name"].startswith("shop_"))
+@pytest.mark.nightly
+def test_state_and_backup_of_0_3_work_after_the_upgrade(tmp_path: Path) -> None:
+    source = unpack(RELEASE_0_3, tmp_path / "released")
+    with released_cluster(source) as cluster:
+        old_admin = Command(cluster.host("m1"), source)
+        new_admin = Command(cluster.host("m1"))
+        add_target(cluster, tmp_path / "nas")
+        shop = ShopStack(cluster, old_admin, tmp_path / "shop")
+        backup = ("--passphrase-file", "-", str(tmp_path / "cluster.backup"))
+        old_admin.run("backup", "--with-images", *backup, stdin=PASSPHRASE)
 
+        for name in ("m1", "w1"):  # in between, the versions are mixed
+            upgrade(cluster, name)
+            shop.check_runs_unchanged()
+        shop.check_same_file_restarts_no_task(new_admin)
+        shop.check_volume_is_restored(new_admin)
 
-def running(cluster: Cluster) -> set[str]:
-    return {task["ID"] for service in LONG_RUNNING for task in cluster.wait_running(service, 1)}
-
-
-def output_of_store(cluster: Cluster) -> list[str]:
-    (task,) = cluster.wait_running("shop_store", 1)
-
-    def lines() -> list[str]:
-        return cluster.pyswarm("m1", "service", "logs", "--raw", task["ID"]).splitlines()
-
-    wait_for("the task has printed its files", ignoring_errors(lambda: len(lines()) == 3))
-    return lines()
-
-
-def wait_for_next_run(cluster: Cluster, manager: str = "m1") -> None:
-    earlier = {task["ID"] for task in cluster.tasks("shop_report", manager)}
-
-    def has_run() -> bool:
-        tasks = cluster.tasks("shop_report", manager)
-        return any(task["Status"]["State"] == "complete" and task["ID"] not in earlier for task in tasks)
-
-    wait_for("the cron job has run", ignoring_errors(has_run))
-
-
-def test_state_and_backup_of_0_3_work_after_the_upgrade(cluster: Cluster, tmp_path: Path) -> None:
-    released = ("env", f"PYTHONPATH={tmp_path / 'released'}", "pyswarm")
-    write_project(tmp_path / "shop", push(cluster, "app", runnable(layer_of("stored", b"from the image\n"))))
-    cluster.pyswarm("m1", "secret", "create", "keys", "-", input=b"RESTIC_PASSWORD=x\n")
-    cluster.pyswarm("m1", "volume", "target", "create", "nas", str(tmp_path / "backups"), "--secret", "keys")
-    deploy = ("stack", "deploy", "--resolve-image=never", "--project-paths=copy", f"-c={tmp_path}/shop/compose.yml")
-    cluster.host("m1").run(*released, *deploy, "shop", timeout=300)
-    wait_for_status(cluster.host("m1"), URL)
-    output = output_of_store(cluster)
-    assert output[:2] == ["from the image", "from the project"]
-    cluster.host("m1").run(*released, "volume", "backup", "shop_data", timeout=120)
-    backup = ("--passphrase-file", "-", str(tmp_path / "cluster.backup"))
-    cluster.host("m1").run(*released, "backup", "--with-images", *backup, input=PASSPHRASE, timeout=120)
-    state, tasks = stored_state(cluster, "m1"), running(cluster)
-    assert all(state.values())
-
-    for name in ("m1", "w1"):  # in between, the versions are mixed
-        cluster.stop_daemon(name)
-        cluster.start_daemons(name)
-        cluster.wait_ready(2)
-        wait_for_next_run(cluster)
-        for host in cluster.hosts[:2]:
-            wait_for_status(host, URL)
-        assert (stored_state(cluster, "m1"), running(cluster)) == (state, tasks)
-    cluster.host("m1").run("pyswarm", *deploy, "shop", timeout=300)
-    assert running(cluster) == tasks, "the same file must restart no task"
-
-    cluster.host("m1").run("pyswarm", "exec", "shop_store", "rm", "/data/row")
-    cluster.host("m1").run("pyswarm", "volume", "restore", "shop_data", timeout=300)
-    assert output_of_store(cluster) == output
-    assert running(cluster) != tasks
-
-    cluster.start_daemons("w2")
-    restore = ("pyswarm", "restore", "--advertise-addr", cluster.host("w2").address, *backup)
-    cluster.host("w2").run(*restore, input=PASSPHRASE, timeout=120)
-    assert stored_state(cluster, "w2") == state
-    wait_for_next_run(cluster, "w2")
+        spare = cluster.host("w2")
+        Command(spare).run("restore", "--advertise-addr", spare.address, *backup, stdin=PASSPHRASE)
+        shop.check_state("w2")

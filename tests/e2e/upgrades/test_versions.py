@@ -14,36 +14,40 @@ from core.errors import PyswarmError
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.load import load_on
-from tests.support.servers.versions import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASES, unpack
+from tests.support.servers.versions import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, Release, unpack
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 PORT = 8080
 REQUESTS = int(os.environ.get("ROLLING_REQUESTS", "1000"))
 """The smallest number of requests during the update."""
-VERSIONS = {"m1": RELEASE_0_1, "m2": RELEASE_0_2, "m3": RELEASE_0_3, "w1": RELEASE_0_1}
-"""One cluster has all releases, because each update takes a minute."""
+OLDER = {"m1": RELEASE_0_1, "m2": RELEASE_0_2, "m3": RELEASE_0_3, "w1": RELEASE_0_1}
+"""One cluster has all older versions, because each update takes a minute."""
+NEWEST = dict.fromkeys(OLDER, RELEASE_0_4)
+WITH_OLD_RELAY = (RELEASE_0_1, RELEASE_0_2)
+"""An update replaces the relay of these versions. That of later ones keeps running."""
 
 
 @pytest.fixture
-def released(tmp_path: Path) -> Iterator[Cluster]:
-    """Return a cluster of three managers and a worker that run the releases in VERSIONS."""
-    sources = {release: unpack(release, tmp_path / release.commit) for release in RELEASES}
+def released(tmp_path: Path, versions: dict[str, Release]) -> Iterator[Cluster]:
+    """Return a cluster of three managers and a worker that run `versions`."""
+    sources = {release: unpack(release, tmp_path / release.commit) for release in set(versions.values())}
     with new_hosts(managers=3, workers=1) as hosts:
-        for name, release in VERSIONS.items():
+        for name, release in versions.items():
             hosts.start_daemon_from(sources[release], name)
         hosts.form(*LONG_HEARTBEAT)
         yield hosts
 
 
-def test_cluster_is_updated_node_by_node_while_it_is_used(released: Cluster) -> None:
-    released.serve("web", len(released.hosts), PORT, "m1", "--stop-grace-period", "1s")
+@pytest.mark.parametrize("versions", [OLDER, NEWEST], ids=["older", "newest"])
+def test_cluster_is_updated_node_by_node_while_it_is_used(released: Cluster, versions: dict[str, Release]) -> None:
+    released.serve("web", len(released.hosts), PORT, "m1", "--no-resolve-image")
     before = {host.name: set(released.containers(host.name)) for host in released.hosts}
     assert all(before.values())
     with load_on([(host.address, PORT) for host in released.hosts]) as load, Requests(released) as requests:
         for host in released.hosts:
             requests.avoid(host.name)
-            _update(released, host)
+            _update(released, host, versions[host.name])
             released.wait_ready(len(released.hosts))
             for manager in ("m1", "m2", "m3"):  # this version's command also works with the releases
                 listed = partial(released.pyswarm, manager, "service", "ps", "web", check=False)
@@ -115,12 +119,12 @@ class Requests:
             self.failures.append(f"{manager}: {name}: {error!r}")
 
 
-def _update(cluster: Cluster, host: Host) -> None:
+def _update(cluster: Cluster, host: Host, release: Release) -> None:
     """Restart the daemon with this version, and wait until it has replaced a relay of another version."""
     old_relay = _relays(host)
     cluster.stop_daemon(host.name)
     cluster.start_daemons(host.name)
-    if VERSIONS[host.name] != RELEASE_0_3:  # its relay has the present version, and keeps running
+    if release in WITH_OLD_RELAY:
         wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
 
 

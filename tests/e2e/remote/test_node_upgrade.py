@@ -4,7 +4,6 @@ import shutil
 import subprocess
 import sys
 from functools import partial
-from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,7 @@ from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.lab.cluster import SERVE, fetch
 from tests.support.lab.load import load_on
 from tests.support.servers.repositories import CREDENTIALS
-from tests.support.servers.versions import RELEASE_0_3, unpack
+from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, THIS_VERSION, Release, unpack
 from tests.support.system.debian_machine import build_package, with_version
 from tests.support.system.new_machines import LOCK, Machines, laptop, machines
 from tests.support.waiting import wait_for
@@ -21,16 +20,16 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3000)]
 
 __all__ = ["laptop", "machines"]
-VERSION = version("pyswarm-orchestrator")
 OLD = "0.3.0.dev0"
 NODES = ("m1", "m2", "m3", "w1")
 WEB = ("--name", "web", "--publish", "8080:80", "--stop-grace-period", "1s", "--no-resolve-image")
 
 
-def released_client(folder: Path) -> str:
-    """Install version 0.3.0 beside this one's libraries, and return its command."""
+def released_client(release: Release, folder: Path) -> str:
+    """Install a released version beside this one's libraries, and return its command."""
     pip = (sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--target", folder / "installed")
-    shutil.copy(LOCK, source := unpack(RELEASE_0_3, folder / "source"))  # the archive has none
+    source = unpack(release, folder / "source")
+    shutil.copy(LOCK, source)  # the archive has none
     subprocess.run([*pip, source], check=True)
     program = folder / "pyswarm"
     program.write_text(f'#!/bin/sh\nPYTHONPATH={folder}/installed exec {sys.executable} -P -m pyswarm "$@"\n')
@@ -49,7 +48,7 @@ def add_machines(machines: Machines, *names: str) -> None:
 
 def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines, laptop, tmp_path):
     add_machines(machines, *NODES)
-    own, laptop.program = laptop.program, released_client(tmp_path)
+    own, laptop.program = laptop.program, released_client(RELEASE_0_3, tmp_path)
     laptop.pyswarm("init", "--ssh", "root@m1", "--autolock", "--dispatcher-heartbeat", "2s")
     laptop.pyswarm("node", "add", "--role", "manager", "root@m2", "vagrant@m3")
     laptop.pyswarm("node", "add", "root@w1")
@@ -73,15 +72,15 @@ def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines,
         failed = laptop.run("node", "upgrade", *(f"root@{name}" for name in NODES))
         print(failed.stderr)
         assert (failed.exit, "The upgrade has stopped at m3" in failed.stderr) == (1, True)
-        assert versions() == [OLD, VERSION, OLD, OLD]
+        assert versions() == [OLD, THIS_VERSION, OLD, OLD]
         assert "different versions" in laptop.pyswarm("-H", "ssh://root@m2", "node", "ls").stderr
         wheels.with_name("later").rename(wheels)
         print(laptop.pyswarm("node", "upgrade").stderr)
     print(f"{load.seen.requests} requests, failed: {load.seen.failures}")
     assert (load.seen.failures, load.seen.requests > 1000) == ([], True)
-    assert (versions(), shown("{{.ID}}", "service", "ps", "web")) == ([VERSION] * 4, tasks)
+    assert (versions(), shown("{{.ID}}", "service", "ps", "web")) == ([THIS_VERSION] * 4, tasks)
     assert "Heartbeat Period: 2 seconds" in laptop.pyswarm("info").stdout
-    assert laptop.pyswarm("node", "upgrade").stderr.count(f"has {VERSION} already") == 4
+    assert laptop.pyswarm("node", "upgrade").stderr.count(f"has {THIS_VERSION} already") == 4
     assert "pyswarm update --log-limit 50m" in laptop.pyswarm("status").stdout
 
     print(laptop.pyswarm("node", "rm", "--drain", "m1").stderr)
@@ -90,11 +89,28 @@ def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines,
     assert machines.all["m1"].run("docker", "ps", "-aq").stdout == ""
 
 
+def test_cluster_of_0_4_is_upgraded_at_the_addresses_that_its_client_has_stored(machines, laptop, tmp_path):
+    add_machines(machines, "m1", "w1")
+    own = laptop.program
+    laptop.program = released_client(RELEASE_0_4, tmp_path)
+    laptop.pyswarm("init", "--ssh", "root@m1")
+    laptop.pyswarm("node", "add", "vagrant@w1")
+    laptop.pyswarm("service", "create", *WEB, "--replicas", "2", "app", "sh", "-c", SERVE)
+    laptop.program = own
+    list_versions = ("node", "ls", "--format", "{{.PyswarmVersion}}")
+    assert laptop.pyswarm(*list_versions).lines == ["0.4.0.dev0"] * 2
+    tasks = laptop.pyswarm("service", "ps", "-q", "web").lines
+
+    print(laptop.pyswarm("node", "upgrade").stderr)
+    assert laptop.pyswarm(*list_versions).lines == [THIS_VERSION] * 2
+    assert laptop.pyswarm("service", "ps", "-q", "web").lines == tasks
+
+
 def test_package_and_pip_upgrade_nodes_of_either_installation(machines, laptop, tmp_path):
     names, package = ("m1", "w1", "w2"), build_package()
     older = str(with_version(package, "0.3.1", tmp_path / "older"))
     add_machines(machines, *names)
-    own, laptop.program = laptop.program, released_client(tmp_path)
+    own, laptop.program = laptop.program, released_client(RELEASE_0_3, tmp_path)
     laptop.pyswarm("init", "--ssh", "root@m1")
     laptop.pyswarm("node", "add", "--package", older, "root@w1", "vagrant@w2")
     laptop.pyswarm("service", "create", *WEB, "--replicas", "3", "app", "sh", "-c", SERVE)
@@ -102,17 +118,17 @@ def test_package_and_pip_upgrade_nodes_of_either_installation(machines, laptop, 
     tasks = laptop.pyswarm("service", "ps", "-q", "web").lines
 
     refused = laptop.run("node", "upgrade", "--package", older, "root@m1")
-    assert (refused.exit, f"has version 0.3.1, but this command has {VERSION}" in refused.stderr) == (1, True)
+    assert (refused.exit, f"has version 0.3.1, but this command has {THIS_VERSION}" in refused.stderr) == (1, True)
     print(laptop.pyswarm("node", "upgrade", "--package", str(package), "root@m1", "root@w1").stderr)
     print(laptop.pyswarm("node", "upgrade", "vagrant@w2").stderr)
-    assert laptop.pyswarm("node", "ls", "--format", "{{.PyswarmVersion}}").lines == [VERSION] * 3
+    assert laptop.pyswarm("node", "ls", "--format", "{{.PyswarmVersion}}").lines == [THIS_VERSION] * 3
     assert laptop.pyswarm("service", "ps", "-q", "web").lines == tasks
     assert [machines.all[name].run("dpkg", "--verify", "pyswarm").stdout for name in ("m1", "w1")] == ["", ""]
 
     for name in names:
         machines.reboot(name)
         shown = partial(machines.all[name].run, "pyswarm", "version", "-f", "{{.Server.Version}}", check=False)
-        wait_for(f"the daemon of {name} starts at boot", lambda shown=shown: shown().stdout.strip() == VERSION)
+        wait_for(f"the daemon of {name} starts at boot", lambda shown=shown: shown().stdout.strip() == THIS_VERSION)
 
 
 def test_nodes_are_rebooted_and_their_cluster_is_recovered_on_a_new_host(machines, laptop, tmp_path):

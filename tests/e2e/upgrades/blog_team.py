@@ -41,6 +41,16 @@ def deploy_two_releases(ana: Command) -> None:
         ana.run(*_DEPLOY, stdin=_compose_file(environment={"RELEASE": number}))
 
 
+def stored_team(cluster: Cluster, manager: str) -> dict[str, Any]:
+    api = cluster.api(manager)
+    releases = api.get("/pyswarm/stacks/blog/releases")
+    return {
+        "team": api.get("/pyswarm/teams/blog")["Spec"],
+        "user": api.get("/pyswarm/users/ana")["Spec"],
+        "releases": {release["ID"]: release["State"] for release in releases},
+    }
+
+
 def check_rollback(ana: Command, number: int) -> None:
     """Return to the release 1 or 2. Check that it runs, and that the list has one more release."""
     earlier = _release_numbers(ana)

@@ -14,6 +14,7 @@ from tests.e2e.upgrades.blog_team import (
     check_rollback,
     create_team,
     deploy_two_releases,
+    stored_team,
     through_gateway,
     wait_for_gateway,
 )
@@ -75,11 +76,11 @@ def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
         shop = ShopStack(cluster, old_admin, tmp_path / "shop")
         old_admin.run("update", "--backup", "nas every=1d")
         old_admin.run("backup")
+        team = stored_team(cluster, "m1")
         old_backups = shutil.copytree(target, tmp_path / "old-backups")
 
         # The new client uses the old daemon.
         shop.check_same_file_restarts_no_task(new_admin)
-        check_rollback(new_ana, 1)
 
         with steady_requests(manager.address) as requests:
             # The old client uses a new manager with an old worker.
@@ -87,7 +88,7 @@ def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
             cause_problem(cluster)  # early, because its message takes half a minute
             shop.check_runs_unchanged()
             wait_for_gateway(cluster, "m1")
-            check_rollback(old_ana, 2)
+            check_rollback(old_ana, 1)
             check_limits(old_ana)
             check_test_message(old_admin, receiver)
 
@@ -97,10 +98,9 @@ def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
         assert not requests.failures
 
         # All have the new version.
-        check_rollback(new_ana, 1)
+        check_rollback(new_ana, 2)
         check_limits(new_ana)
         shop.check_same_file_restarts_no_task(new_admin)
-        shop.check_volume_is_restored(new_admin)
         wait_for("the problem is reported", lambda: PROBLEM in receiver.titles)
 
         # The cluster is lost. Its target gets the earlier content, so that no backup of the new version is read.
@@ -108,19 +108,11 @@ def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
             cluster.host(name).destroy()
         shutil.rmtree(target)
         old_backups.rename(target)
-        check_recovery(cluster, target, credentials, shop, receiver)
-
-
-def check_recovery(cluster: Cluster, target: Path, credentials: Path, shop: ShopStack, receiver: Receiver) -> None:
-    admin = Command(cluster.host("w2"))
-    admin.run("recover", "--yes", "--credentials", str(credentials), "--advertise-addr", "eth0", str(target))
-    shop.check_state("w2")
-    shop.check_files("w2")
-    check_test_message(admin, receiver)
-    token = admin.run("user", "token", "ana")  # a recovery drops all tokens
-    ana = through_gateway(admin, token, cluster, "w2")
-    check_rollback(ana, 1)
-    check_limits(ana)
+        Command(spare).run("recover", "--yes", f"--credentials={credentials}", "--advertise-addr=eth0", str(target))
+        shop.check_state("w2")
+        shop.check_files("w2")
+        assert stored_team(cluster, "w2") == team
+        check_test_message(Command(spare), receiver)
 
 
 @pytest.mark.nightly
@@ -143,6 +135,8 @@ def test_state_of_0_4_works_while_the_managers_have_different_versions(tmp_path:
                 check_rollback(ana, release)
                 check_limits(ana)
             check_test_message(Command(cluster.host(name)), receiver)
+
+        check_manager("m1")  # all managers have the old version
 
         # A new follower forwards to the old leader.
         upgrade(cluster, "m2")

@@ -8,10 +8,12 @@ import pytest
 from core.clock import SECOND
 from core.model import (
     ContainerSpec,
+    Hook,
     NodeState,
     Notifier,
     NotifierSpec,
     Placement,
+    RunOptions,
     TaskState,
     TaskStatus,
     VolumeAction,
@@ -127,8 +129,13 @@ def test_many_problems_give_a_summary_and_a_full_queue_says_what_it_has_dropped(
     assert "3 earlier messages had to be dropped" in next_message(cluster.notifier).body
 
 
-def test_message_has_no_value_of_a_variable_and_no_active_mention(cluster):
-    container = ContainerSpec(image="busybox", env=("PASSWORD=hunter2 and more",))
+@pytest.mark.parametrize("stage", ["", "post_start", "pre_stop"])
+def test_message_has_no_value_of_a_variable_and_no_active_mention(cluster, stage):
+    variables = ("PASSWORD=hunter2 and more",)
+    container = ContainerSpec(image="busybox", env=variables)
+    if stage:
+        hooks = {stage: (Hook(("true",), env=variables),)}
+        container = ContainerSpec(image="busybox", run_options=RunOptions(**hooks))
     web = cluster.create(spec(container=container))
     for _ in range(3):
         (task,) = cluster.live(web.id)

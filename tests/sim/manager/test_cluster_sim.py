@@ -103,5 +103,5 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
     def test_volumes_are_moved_and_restored_with_failures_at_each_step() -> None:
         print(dict(OUTCOMES))
         assert {"moved", "moved by a drain", "restored", "promoted", "left behind"} <= OUTCOMES.keys()
-        assert "backed up by a cron schedule" in OUTCOMES
+        assert {"backed up by a cron schedule", "copied with a partner"} <= OUTCOMES.keys()
         assert all(any(outcome.endswith(f" at {step.name}") for outcome in OUTCOMES) for step in TransferStep)

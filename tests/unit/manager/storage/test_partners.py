@@ -5,13 +5,24 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, PermissionDenied
 from core.levels import LEVEL_0_4
-from core.model import BackupSnapshot, CopyKind, NodeState, TransferStep, VolumeAction, VolumeCopy
+from core.model import (
+    BackupSnapshot,
+    CopyKind,
+    NodeState,
+    Team,
+    TeamSpec,
+    TransferStep,
+    VolumeAction,
+    VolumeCommand,
+    VolumeCopy,
+)
 from core.model import VolumeJobKind as Job
 from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import BACKUP, BACKUP_MODE, HOMES, RESTIC, RSYNC
 from manager.storage.volumes import problems
+from manager.teams import policy
 from pyswarm.daemon.metrics.volumes import volume_metrics
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -205,3 +216,18 @@ def test_long_pause_is_a_problem_until_the_remedy_is_applied():
 def test_spec_with_different_schedules_gets_a_warning(cluster, plan, warns):
     warnings = problems.of_spec(cluster.store, using(mount(backup=HOURLY), mount("wal", backup=plan)))
     assert any("data, wal are made at different moments" in text for text in warnings) == warns
+
+
+def test_restore_keeps_the_teams_policy_for_the_users_of_a_partner(cluster):
+    cluster.deploy(using(mount("shop_data", backup=HOURLY), mount("shop_wal", backup=HOURLY), name="shop_db"))
+    cluster.finish_backups()
+    cluster.deploy(using(mount("shop_wal"), mount("foreign"), name="shop_tool"))
+    cluster.write(
+        lambda tx: tx.create(
+            Team("team", spec=TeamSpec("shop", stacks=("shop",), allow=("backup:offsite", "network:bridge")))
+        )
+    )
+    command = VolumeCommand(VolumeAction.RESTORE, "shop_data")
+    policy.check_volume_command(cluster.store, replace(command, alone=True))
+    with pytest.raises(PermissionDenied, match="first correct or remove shop_tool"):
+        policy.check_volume_command(cluster.store, command)

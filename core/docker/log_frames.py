@@ -5,10 +5,16 @@ A frame has the stream's number (1 byte), three zero bytes, the data's length (4
 
 import struct
 
+STDIN = 0
 STDOUT = 1
 STDERR = 2
 SYSTEM = 3
 """Reports an error of the engine or the daemon. The client then exits with an error."""
+
+END_MARKS_HEADER = "Pyswarm-End-Marks"
+"""If the request that starts a command and its response both have this header, input and output have frames, also with
+a terminal. An empty frame ends the input, and END_OF_OUTPUT ends the output. Any other end is a cut."""
+END_OF_OUTPUT = (SYSTEM, b"")
 
 _HEADER = struct.Struct(">BxxxL")
 
@@ -27,6 +33,11 @@ class FrameParser:
 
     def __init__(self) -> None:
         self._buffer = b""
+
+    @property
+    def pending(self) -> int:
+        """The number of bytes that have arrived of an incomplete frame."""
+        return len(self._buffer)
 
     def feed(self, chunk: bytes) -> list[tuple[int, bytes]]:
         """Return the stream's number and the data of each frame that `chunk` completes."""

@@ -74,11 +74,15 @@ def take_over(transport: asyncio.Transport, former: Any, is_client: bool = False
     return reader, asyncio.StreamWriter(transport, protocol, reader, asyncio.get_running_loop())
 
 
-async def until_closed(writer: asyncio.StreamWriter) -> None:
-    """Wait until the other side has closed the connection in both directions."""
+def is_closed(writer: asyncio.StreamWriter) -> bool:
+    """Return whether the other side has closed the connection in both directions."""
+    if writer.is_closing():
+        return True
     poller = select.poll()
     poller.register(writer.get_extra_info("socket").fileno(), 0)  # reports only that the connection is closed
-    while True:
-        if writer.is_closing() or poller.poll(0):
-            return
+    return bool(poller.poll(0))
+
+
+async def until_closed(writer: asyncio.StreamWriter) -> None:
+    while not is_closed(writer):  # noqa: ASYNC110 - the event loop does not report this
         await asyncio.sleep(_CHECK_SECONDS)

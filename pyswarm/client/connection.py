@@ -9,14 +9,15 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from io import BufferedReader, BytesIO
-from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, NamedTuple, TypeVar, overload
 from urllib.parse import quote, urlencode
 
+from core.docker.log_frames import END_MARKS_HEADER
 from core.errors import MAY_BE_MADE, FailedPrecondition, InvalidArgument, Unavailable
 from core.levels import FIRST, LEVEL_HEADER
 from pyswarm.client.errors import ApiError, CannotConnect
 from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
-from pyswarm.client.unix_http import UnixConnection
+from pyswarm.client.unix_http import ResponseCut, UnixConnection
 from pyswarm.common import api
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
 
@@ -39,6 +40,15 @@ class ApiPath(str, Generic[T_co]):
     """A path of the API with the shape of its response, such as `ApiPath[api.Router]("/pyswarm/router")`."""
 
     __slots__ = ()
+
+
+class RawStream(NamedTuple):
+    """A socket to write to, and a file that reads from it."""
+
+    writer: socket.socket
+    reader: BufferedReader
+    has_end_marks: bool = False
+    """Whether the response has END_MARKS_HEADER. Daemons up to 0.4.0 do not send it."""
 
 
 class Client:
@@ -195,12 +205,13 @@ class Client:
             raise ApiError(response.status, reason_of(self._do(response.read)), response.getheader)
         return Duplex(connection.sock, response)
 
-    def upgrade(self, path: str, body: object, headers: Headers = None) -> tuple[socket.socket, BufferedReader]:
-        """Make a call that turns the connection into a raw stream. Return a socket to write to, and a file to read."""
+    def upgrade(self, path: str, body: object, headers: Headers = None) -> RawStream:
+        """Make a call that turns the connection into a raw stream."""
         headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp", **(headers or {})}
         response = self._send("POST", path, None, json.dumps(body), headers)
         reader, response.fp = response.fp, BufferedReader(BytesIO())  # keep `reader` open when `response` is deleted
-        return socket.socket(fileno=os.dup(reader.fileno())), reader
+        writer = socket.socket(fileno=os.dup(reader.fileno()))
+        return RawStream(writer, reader, has_end_marks=END_MARKS_HEADER in response.headers)
 
     def open_raw(self) -> socket.socket:
         """Return a connection to the daemon on which the caller speaks HTTP."""
@@ -317,7 +328,9 @@ class Client:
         try:
             return step()
         except (OSError, http.client.HTTPException) as error:
-            raise Unavailable(f"lost the connection to the daemon at {self.host}: {error!r}{advice}") from None
+            is_cut = isinstance(error, ResponseCut | ConnectionResetError | http.client.IncompleteRead)
+            reason = "the response is incomplete" if is_cut else repr(error)
+            raise Unavailable(f"lost the connection to the daemon at {self.host}: {reason}{advice}") from None
 
 
 @overload

@@ -1,11 +1,40 @@
 """HTTP connections to Unix sockets."""
 
 import http.client
+import io
 import socket
+
+
+class ResponseCut(ConnectionError):
+    """The connection has ended before the response was complete."""
+
+
+class _WholeLines(io.BufferedReader):
+    def readline(self, size: int | None = -1, /) -> bytes:
+        line = super().readline(size)
+        if not line.endswith(b"\n"):
+            raise ResponseCut
+        return line
+
+
+class _Response(http.client.HTTPResponse):
+    """Raises ResponseCut where the standard library accepts a cut: in the head, and in a body that is read in parts."""
+
+    def begin(self) -> None:
+        self.fp = _WholeLines(self.fp.detach())
+        super().begin()
+
+    def read1(self, n: int = -1) -> bytes:
+        data = super().read1(n)
+        if not data and self.length:
+            raise ResponseCut
+        return data
 
 
 class UnixConnection(http.client.HTTPConnection):
     """`timeout` is in seconds, for each operation on the socket."""
+
+    response_class = _Response
 
     def __init__(self, path: str, timeout: float | None = None) -> None:
         super().__init__("localhost", timeout=timeout)

@@ -1,21 +1,16 @@
 """Ends a command in a container when the user who started it is gone. Docker would let the command run."""
 
 import asyncio
-import os
 import signal
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
-
-import aiohttp
-import psutil
 
 from core.errors import Unavailable
 from core.files import make_private_folder
 from core.logs import logger
-from worker.engine_calls.container_processes import is_in_container
-from worker.engine_calls.local_engine import EngineGone, LocalEngine
+from worker.engine_calls.container_processes import Session, session_of
+from worker.engine_calls.local_engine import LocalEngine
 
 HANG_UP_SECONDS = 10.0
 """Seconds between SIGHUP and SIGKILL."""
@@ -24,11 +19,6 @@ _RETRY_SECONDS = 5.0
 """Seconds between attempts to reach an engine that does not answer."""
 
 log = logger("node.exec")
-
-
-class _Session(NamedTuple):
-    id: int = 0
-    container_id: str = ""
 
 
 class Cleanup:
@@ -70,16 +60,17 @@ class Cleanup:
             await asyncio.wait(tuple(self._ending))
 
     async def _end(self, exec_id: str, hurry: asyncio.Event) -> None:
-        session = await self._find(exec_id, hurry)
-        if session is None:
+        try:
+            session = await self._find(exec_id, hurry)
+        except Unavailable:
             return
-        if session.id:
+        if session is not None:
             log.info("ending a command in a container, because its user is gone", id=exec_id)
             await _end_session(session, hurry)
         self.ended(exec_id)
 
-    async def _find(self, exec_id: str, hurry: asyncio.Event) -> _Session | None:
-        """Return the result of `_session` when the engine answers, or None if the daemon stops first."""
+    async def _find(self, exec_id: str, hurry: asyncio.Event) -> Session | None:
+        """Return the result of `_session` when the engine answers. Raises Unavailable if the daemon stops first."""
         is_logged = False
         while True:
             try:
@@ -88,47 +79,32 @@ class Cleanup:
                 if not is_logged:
                     log.warning("a command in a container may still run", id=exec_id, reason=error.message)
                     is_logged = True
-            await _pause(hurry, _RETRY_SECONDS)
-            if hurry.is_set():
-                return None
+                await _pause(hurry, _RETRY_SECONDS)
+                if hurry.is_set():
+                    raise
 
-    async def _session(self, exec_id: str) -> _Session:
-        """Return the command's session. Its id is 0 if the command has ended or does not start within HANG_UP_SECONDS.
+    async def _session(self, exec_id: str) -> Session | None:
+        """Return the command's session, or None if the command has ended or does not start within HANG_UP_SECONDS.
 
         Raises Unavailable if the engine does not answer.
         """
         end = time.monotonic() + HANG_UP_SECONDS
         while True:
-            details = await self._inspect(exec_id)
+            details = await self._engine.inspect(f"/exec/{exec_id}/json", HANG_UP_SECONDS)
             if details.get("Running") and details["Pid"]:
-                process, container = int(details["Pid"]), details["ContainerID"]
-                return _Session(_session_of(process), container) if is_in_container(process, container) else _Session()
+                return session_of(details["Pid"], details["ContainerID"])
             if not details or details["ExitCode"] is not None or time.monotonic() > end:
-                return _Session()
+                return None
             await asyncio.sleep(_CHECK_SECONDS)
 
-    async def _inspect(self, exec_id: str) -> dict[str, Any]:
-        """Return the engine's description of a command; empty if the engine has no such command."""
-        if not await self._engine.is_served():
-            raise EngineGone(self._engine.url)
-        try:
-            async with (
-                asyncio.timeout(HANG_UP_SECONDS),
-                self._engine.request("GET", f"/exec/{exec_id}/json", None) as response,
-            ):
-                return dict(await response.json()) if response.status == 200 else {}
-        except (aiohttp.ClientError, TimeoutError):
-            raise EngineGone(self._engine.url) from None
 
-
-async def _end_session(session: _Session, hurry: asyncio.Event) -> None:
-    """End all processes of the session. Each command gets a new one, but with crun it is not the session's leader."""
-    _signal(session, signal.SIGHUP)
+async def _end_session(session: Session, hurry: asyncio.Event) -> None:
+    session.send(signal.SIGHUP)
     with suppress(TimeoutError):
         async with asyncio.timeout(HANG_UP_SECONDS):
-            while _members(session) and not hurry.is_set():
+            while session.members() and not hurry.is_set():
                 await _pause(hurry, _CHECK_SECONDS)
-    _signal(session, signal.SIGKILL)
+    session.send(signal.SIGKILL)
 
 
 async def _pause(hurry: asyncio.Event, seconds: float) -> None:
@@ -136,21 +112,3 @@ async def _pause(hurry: asyncio.Event, seconds: float) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await hurry.wait()
-
-
-def _signal(session: _Session, number: signal.Signals) -> None:
-    for process in _members(session):
-        with suppress(ProcessLookupError):
-            os.kill(process, number)
-
-
-def _members(session: _Session) -> list[int]:
-    found = (process for process in psutil.pids() if _session_of(process) == session.id)
-    return [process for process in found if is_in_container(process, session.container_id)]
-
-
-def _session_of(process: int) -> int:
-    try:
-        return os.getsid(process)
-    except ProcessLookupError:
-        return 0

@@ -12,6 +12,7 @@ from core.errors import Unavailable
 from worker.engine.activation import EngineSocket
 from worker.engine.client import Body, EngineClient, Headers, json_lines
 from worker.engine_calls.compatibility import API_VERSION, adapt, number, refuse_ignored_limits
+from worker.engine_calls.uploads import when_complete
 
 _CONNECT_SECONDS = 3.0
 _VERSION_SECONDS = 3.0
@@ -50,6 +51,8 @@ class LocalEngine:
         Raise EngineGone if the engine does not answer. Raise UnsupportedCall if the engine would do something else than
         the client expects.
         """
+        if method == "PUT" and isinstance(body, AsyncIterator):
+            body = when_complete(body)
         async with self._client() as client:
             try:
                 async with asyncio.timeout(_PING_SECONDS):
@@ -63,6 +66,16 @@ class LocalEngine:
                 raise EngineGone(self.url) from None
             async with response:
                 yield response
+
+    async def inspect(self, path: str, seconds: float) -> dict[str, Any]:
+        """Return the description at `path`; empty if there is none. Raise EngineGone after `seconds` at the latest."""
+        if not await self.is_served():
+            raise EngineGone(self.url)
+        try:
+            async with asyncio.timeout(seconds), self.request("GET", path, None) as response:
+                return dict(await response.json()) if response.status == 200 else {}
+        except (aiohttp.ClientError, TimeoutError):
+            raise EngineGone(self.url) from None
 
     async def lines(self, path: str, version: str | None) -> AsyncIterator[Any]:
         """Yield the JSON value of each line in the response to GET `path`.

@@ -6,17 +6,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from contextlib import asynccontextmanager, suppress
 
 import aiohttp
-import psutil
 
 from core.errors import NotFound, PyswarmError, Unavailable
 from core.model import ContainerStatus
 from core.settings.one_offs import is_one_off
-from core.transport.hijack import Connection, take_over
-from core.transport.streams import MAX_DATA, Stream
+from core.transport.streams import Stream
 from proto.streams_pb2 import EngineCall, EngineResponse, ExecExit, Header, StreamFrame, TerminalSize
 from worker.engine_calls.allowed import path_of
 from worker.engine_calls.cleanup import Cleanup
+from worker.engine_calls.command_stream import CommandStream, open_command
 from worker.engine_calls.compatibility import UnsupportedCall, number
+from worker.engine_calls.container_processes import is_alive
 from worker.engine_calls.late_size import SIZE_AT_START, with_size
 from worker.engine_calls.local_engine import EngineGone, LocalEngine
 from worker.engine_calls.network_names import NetworkNames
@@ -66,7 +66,7 @@ class EngineCalls:
             elif call.exec_id:
                 await self._run_command(call, path, headers, stream)
             else:
-                await self._open_raw(call, path, headers, stream)
+                await self._attach(call, path, headers, stream)
         except EngineGone:
             raise Unavailable("the Docker Engine on the container's node does not answer: is it running?") from None
         except UnsupportedCall as error:
@@ -91,13 +91,15 @@ class EngineCalls:
         await stream.send(StreamFrame(response=EngineResponse(status=head.status, reason=head.reason, headers=headers)))
         await stream.send_data(body)
 
-    async def _open_raw(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:
-        async with self._upgraded(call, path, headers, call.version, stream) as connection:
-            if connection is not None:
-                for manager in self._tasks():
-                    if manager.task.id == call.task_id and is_one_off(manager.task):
-                        manager.attached()
-                await _copy(connection, stream)
+    async def _attach(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:
+        """Attach to a container. Only that of a one-off job belongs to its client, and may be killed after a cut."""
+        jobs = [manager for manager in self._tasks() if manager.task.id == call.task_id and is_one_off(manager.task)]
+        inspect_path = f"/containers/{self._container(call.task_id).container_id}/json" if jobs else None
+        async with self._upgraded(call, path, headers, call.version, stream, inspect_path) as command:
+            if command is not None:
+                for job in jobs:
+                    job.attached()
+                await _copy(command, stream)
 
     async def _run_command(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:
         """Start a command, and end it if its user detaches or the manager closes the stream."""
@@ -107,13 +109,13 @@ class EngineCalls:
         self._cleanup.started(call.exec_id)
         is_running = True
         try:
-            async with self._upgraded(call, path, headers, version, stream) as connection:
-                if connection is None:
+            async with self._upgraded(call, path, headers, version, stream, f"/exec/{call.exec_id}/json") as command:
+                if command is None:
                     is_running = False
                 else:
                     if size and number(self._engine.api_version) < number(SIZE_AT_START):
                         await self._resize(call.exec_id, TerminalSize(height=size[0], width=size[1]))
-                    await _copy(connection, stream, lambda new: self._resize(call.exec_id, new))
+                    await _copy(command, stream, lambda new: self._resize(call.exec_id, new))
                     description = await self._until_ended(call.exec_id, has_terminal=options.get("Tty", False))
                     is_running = json.loads(description)["Running"]
                     await stream.send(StreamFrame(exit=ExecExit(inspected=description)))
@@ -125,24 +127,26 @@ class EngineCalls:
 
     @asynccontextmanager
     async def _upgraded(
-        self, call: EngineCall, path: str, headers: list[tuple[str, str]], version: str, stream: Stream
-    ) -> AsyncIterator[Connection | None]:
+        self,
+        call: EngineCall,
+        path: str,
+        headers: list[tuple[str, str]],
+        version: str,
+        stream: Stream,
+        inspect_path: str | None,
+    ) -> AsyncIterator[CommandStream | None]:
         """Make the call, and send the head of the response.
 
         Yield the raw stream, or None if the engine refuses the call.
         """
         headers = [*headers, ("Connection", "Upgrade"), ("Upgrade", "tcp")]
-        async with self._engine.request(call.method, path, version or None, headers, call.body) as response:
-            if response.status != 101 or response.connection is None or response.connection.transport is None:
+        request = self._engine.request(call.method, path, version or None, headers, call.body)
+        async with open_command(self._engine, request, inspect_path) as (response, command):
+            if command is None:
                 await _send_response(response, stream)
-                yield None
-                return
-            await stream.send(StreamFrame(response=_head(response)))
-            reader, writer = take_over(response.connection.transport, response.connection.protocol, is_client=True)
-            try:
-                yield reader, writer
-            finally:
-                writer.close()
+            else:
+                await stream.send(StreamFrame(response=_head(response)))
+            yield command
 
     async def _resize(self, exec_id: str, size: TerminalSize) -> None:
         """Set the size of the command's terminal. The engine answers when the command has started."""
@@ -163,7 +167,7 @@ class EngineCalls:
             if response.status != 200:
                 raise Unavailable("the engine has no record of the command any more, but the command may still run")
             command = json.loads(description)
-            if not command["Running"] or (has_terminal and pause > _DETACH_SECONDS and _is_alive(command["Pid"])):
+            if not command["Running"] or (has_terminal and pause > _DETACH_SECONDS and is_alive(command["Pid"])):
                 return description
             await asyncio.sleep(pause)
             pause = min(2 * pause, _LAST_CHECK)
@@ -174,20 +178,13 @@ def _shows_container(call: EngineCall, response: aiohttp.ClientResponse) -> bool
     return call.action == "json" and not call.exec_id and is_plain
 
 
-def _is_alive(process: int) -> bool:
-    with suppress(psutil.NoSuchProcess):
-        return psutil.Process(process).status() != psutil.STATUS_ZOMBIE
-    return False
-
-
 async def _copy(
-    connection: Connection, stream: Stream, resize: Callable[[TerminalSize], Awaitable[None]] | None = None
+    command: CommandStream, stream: Stream, resize: Callable[[TerminalSize], Awaitable[None]] | None = None
 ) -> None:
     """Copy data in both directions until the engine ends the raw stream."""
-    reader, writer = connection
-    writing = asyncio.create_task(_write_input(stream, writer, resize))
+    writing = asyncio.create_task(_write_input(stream, command, resize))
     try:
-        while data := await reader.read(MAX_DATA):
+        async for data in command.data():
             await stream.send(StreamFrame(data=data))
     finally:
         writing.cancel()
@@ -195,17 +192,16 @@ async def _copy(
 
 
 async def _write_input(
-    stream: Stream, writer: asyncio.StreamWriter, resize: Callable[[TerminalSize], Awaitable[None]] | None
+    stream: Stream, command: CommandStream, resize: Callable[[TerminalSize], Awaitable[None]] | None
 ) -> None:
     """Write the manager's data until its end. A lost connection is handled by the StreamServer."""
-    with suppress(PyswarmError, OSError):
+    with suppress(PyswarmError):
         async for frame in stream:
             if resize is not None and frame.WhichOneof("body") == "size":
                 await resize(frame.size)
             else:
-                writer.write(frame.data)
-                await writer.drain()
-        writer.write_eof()
+                await command.send_data(frame.data)
+        await command.end()
 
 
 def _head(response: aiohttp.ClientResponse) -> EngineResponse:

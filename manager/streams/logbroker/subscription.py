@@ -7,7 +7,7 @@ from typing import Protocol
 
 from core.clock import Clock
 from core.codec import encode
-from core.errors import InvalidArgument, PyswarmError
+from core.errors import InvalidArgument, PyswarmError, Unavailable
 from core.model import LogLine, LogOptions, Task, TaskState
 from core.model.logs import in_batches
 from manager.state.store import Event, EventKind, View
@@ -108,6 +108,7 @@ class Subscription:
         self._buffer = LineBuffer()
         self._order = TimeOrder(timeouts.order if options.follow else _NEVER, start=self._now() + FIRST_WINDOW)
         self._warnings: list[LogLine] = []
+        self._is_cut = False
         self._error: PyswarmError | None = None
 
     def start(self) -> None:
@@ -125,7 +126,11 @@ class Subscription:
         self._buffer.changed.set()
 
     async def lines(self) -> AsyncGenerator[Sequence[LogLine], None]:
-        """Yield the lines in batches, then the warnings. Raises the error that was passed to `fail`."""
+        """Yield the lines in batches, then the warnings.
+
+        Raises the error that was passed to `fail`. Without `follow`, raises Unavailable at the end if a node was asked
+        for its lines and has not sent all.
+        """
         while True:
             self._buffer.changed.clear()
             self._order.add(self._buffer.take(), self._now())
@@ -143,6 +148,8 @@ class Subscription:
             await self._wait()
         for batch in in_batches([*self._order.rest(), *self._warnings]):
             yield batch
+        if self._is_cut and not self._options.follow:
+            raise Unavailable("the log is incomplete, because the connection to a node was lost: try again")
 
     async def receive(
         self, node_id: str, first: pb.PublishLogsRequest, rest: AsyncIterator[pb.PublishLogsRequest]
@@ -258,6 +265,7 @@ class Subscription:
 
     def _give_up(self, part: NodePart, reason: str) -> None:
         if not part.over:
+            self._is_cut = True
             self._warn(part, reason)
             self._end(part)
 

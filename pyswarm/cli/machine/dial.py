@@ -4,7 +4,7 @@ import click
 
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.task.terminal import exchange
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, RawStream
 
 
 @command(
@@ -15,4 +15,4 @@ from pyswarm.client.connection import Client
 @click.pass_obj
 def dial_stdio(client: Client) -> None:
     connection = client.open_raw()
-    exchange((connection, connection.makefile("rb")), is_interactive=True, is_framed=False)
+    exchange(RawStream(connection, connection.makefile("rb")), is_interactive=True, is_framed=False)

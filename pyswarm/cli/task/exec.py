@@ -2,10 +2,11 @@
 
 import sys
 import time
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import ExitStack
 
 import click
 
+from core.docker.log_frames import END_MARKS_HEADER
 from core.errors import PyswarmError
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
@@ -18,7 +19,7 @@ from pyswarm.client.lookups import full_name_of
 from pyswarm.common import api
 
 _UNKNOWN = 255
-"""The exit code of `pyswarm exec` if the command's exit code is unknown."""
+"""The exit code of `pyswarm exec` if its stream was cut, or the command's exit code is unknown."""
 _DETACH_SECONDS = 1.0
 """If a command still runs this long after its terminal's output has ended, its user has detached from it."""
 _PAUSE = 0.05
@@ -72,17 +73,18 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
 def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool) -> int:
     """Run the command until it ends, and return its exit code."""
     options: dict[str, object] = {"Detach": False, "Tty": has_terminal}
-    on_this_terminal: AbstractContextManager[None] = nullcontext()
-    if has_terminal and sys.stdin.isatty():
-        options["ConsoleSize"] = terminal_size()
-        on_this_terminal = on_terminal(client, f"/exec/{exec_id}/resize", is_raw=is_interactive)
-    with on_this_terminal:
-        exchange(client.upgrade(f"/exec/{exec_id}/start", options), is_interactive, is_framed=not has_terminal)
-    try:
-        return _exit_code(client, exec_id, has_terminal)
-    except PyswarmError as error:
-        click.echo(f"{error.message}\nThe command's exit code is unknown, and it may still run.", err=True)
-        return _UNKNOWN
+    with ExitStack() as terminal:
+        if has_terminal and sys.stdin.isatty():
+            options["ConsoleSize"] = terminal_size()
+            terminal.enter_context(on_terminal(client, f"/exec/{exec_id}/resize", is_raw=is_interactive))
+        connection = client.upgrade(f"/exec/{exec_id}/start", options, {END_MARKS_HEADER: "1"})
+        try:
+            with terminal.pop_all():  # restores the terminal before an error is printed
+                exchange(connection, is_interactive, is_framed=not has_terminal)
+            return _exit_code(client, exec_id, has_terminal)
+        except PyswarmError as error:
+            click.echo(f"{error.message}\nThe command's exit code is unknown, and it may still run.", err=True)
+            return _UNKNOWN
 
 
 def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:

@@ -1,26 +1,24 @@
 """Connects this process's standard streams, terminal and signals to a one-off job."""
 
 import json
-import os
 import signal
-import socket
 import sys
 import threading
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 
-from core.docker.log_frames import SYSTEM, framed
+from core.docker.log_frames import SYSTEM, FrameParser
 from core.errors import PyswarmError, Unavailable
 from core.settings.one_offs import INPUT_WINDOW
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.task.terminal import CHUNK, on_terminal, receive, terminal_size, write_output
+from pyswarm.cli.task.standard_input import InputSender
+from pyswarm.cli.task.terminal import on_terminal, receive, terminal_size, write_output
 from pyswarm.client.connection import Client
 from pyswarm.common import api
 
 OWN_ERROR = 125
 """The exit code if the command has not run, or its result is unknown."""
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
-_STDIN = 0
 
 
 def run_one_off(
@@ -28,10 +26,11 @@ def run_one_off(
 ) -> int:
     """Run the container of the service spec once, and return its exit code. Raises PyswarmError."""
     body = {"Spec": spec, "HasCommand": has_command, "ConsoleSize": terminal_size() if has_terminal else None}
-    writer, reader = client.upgrade("/pyswarm/runs", body, headers)
+    connection = client.upgrade("/pyswarm/runs", body, headers)
     window = threading.Semaphore(INPUT_WINDOW)
+    sender = InputSender(connection.writer, is_framed=True, window=window)
     with ExitStack() as terminal:
-        for stream, data in receive(reader, is_framed=True):
+        for stream, data in receive(connection.reader, FrameParser()):
             if stream != SYSTEM:
                 write_output(stream, data)
                 continue
@@ -43,7 +42,7 @@ def run_one_off(
                     _forward_signals(client, task_id)
                     if has_terminal:
                         terminal.enter_context(on_terminal(client, f"/containers/{task_id}/resize", is_raw=True))
-                    threading.Thread(target=_send_input, args=[writer, window], daemon=True).start()
+                    sender.start()
                 case {"Sent": True}:
                     window.release()
                 case {"Running": True}:
@@ -53,6 +52,7 @@ def run_one_off(
                     if "Error" in result:
                         print_text(result["Error"], err=True)
                     return int(result.get("ExitCode", OWN_ERROR))
+    sender.check()
     raise Unavailable("lost the connection to the daemon, so the command is stopped. Its result is unknown")
 
 
@@ -71,16 +71,3 @@ def _forward_signals(client: Client, task_id: str) -> None:
 
     for number in _SIGNALS:
         signal.signal(number, forward)
-
-
-def _send_input(writer: socket.socket, window: threading.Semaphore) -> None:
-    with suppress(OSError):  # the command has ended
-        while window.acquire() and (data := _read_input()):
-            writer.sendall(framed(_STDIN, data))
-        writer.sendall(framed(_STDIN, b""))
-
-
-def _read_input() -> bytes:
-    with suppress(OSError):  # such as that of `nohup`, which cannot be read
-        return os.read(_STDIN, CHUNK)
-    return b""

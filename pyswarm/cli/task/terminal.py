@@ -2,7 +2,6 @@
 
 import os
 import signal
-import socket
 import sys
 import termios
 import threading
@@ -11,14 +10,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from io import BufferedReader
 
-from core.docker.log_frames import STDERR, STDOUT, FrameParser
-from core.errors import PyswarmError
-from pyswarm.client.connection import Client
+from core.docker.log_frames import END_OF_OUTPUT, STDERR, STDOUT, FrameParser
+from core.errors import PyswarmError, Unavailable
+from pyswarm.cli.task.standard_input import InputSender
+from pyswarm.client.connection import Client, RawStream
 
-CHUNK = 32 << 10
-
-Connection = tuple[socket.socket, BufferedReader]
-"""A socket to write to, and a file that reads from this socket."""
+_CHUNK = 32 << 10
 
 
 def terminal_size() -> list[int]:
@@ -54,15 +51,24 @@ def on_terminal(client: Client, resize_path: str, is_raw: bool) -> Iterator[None
         signal.signal(signal.SIGWINCH, previous)
 
 
-def exchange(connection: Connection, is_interactive: bool, is_framed: bool) -> None:
-    """Copy standard input to the command, and its output to this process's output, until the command ends."""
-    writer, reader = connection
+def exchange(connection: RawStream, is_interactive: bool, is_framed: bool) -> None:
+    """Copy standard input to the command, and its output to this process's output, until the command ends.
+
+    Raises PyswarmError after a cut. Without end marks, only a cut within a frame is noticed.
+    """
+    sender = InputSender(connection.writer, is_framed=connection.has_end_marks)
     if is_interactive:
-        threading.Thread(target=_send_input, args=[writer], daemon=True).start()
+        sender.start()
     else:
-        writer.shutdown(socket.SHUT_WR)
-    for stream, data in receive(reader, is_framed):
-        write_output(stream, data)
+        sender.end()
+    frames = FrameParser() if is_framed or connection.has_end_marks else None
+    for frame in receive(connection.reader, frames):
+        if frame == END_OF_OUTPUT:
+            return
+        write_output(*frame)
+    sender.check()
+    if connection.has_end_marks or (frames is not None and frames.pending):
+        raise Unavailable("lost the connection to the command, so its input and output may be incomplete")
 
 
 def write_output(stream: int, data: bytes) -> None:
@@ -71,16 +77,8 @@ def write_output(stream: int, data: bytes) -> None:
     output.flush()
 
 
-def _send_input(writer: socket.socket) -> None:
-    with suppress(OSError):  # the command has ended
-        while data := os.read(0, CHUNK):
-            writer.sendall(data)
-        writer.shutdown(socket.SHUT_WR)
-
-
-def receive(reader: BufferedReader, is_framed: bool) -> Iterator[tuple[int, bytes]]:
-    """Yield the command's output in parts, each with the number of its stream."""
-    frames = FrameParser()
+def receive(reader: BufferedReader, frames: FrameParser | None) -> Iterator[tuple[int, bytes]]:
+    """Yield the command's output in parts, each with the number of its stream. Plain output needs no parser."""
     with suppress(ConnectionResetError):  # a Unix socket ends so, after all output, if some input was left unread
-        while chunk := reader.read1(CHUNK):
-            yield from frames.feed(chunk) if is_framed else [(STDOUT, chunk)]
+        while chunk := reader.read1(_CHUNK):
+            yield from [(STDOUT, chunk)] if frames is None else frames.feed(chunk)

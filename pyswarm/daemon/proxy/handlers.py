@@ -21,16 +21,18 @@ from core.docker.images import lookup_error_code
 from core.errors import KIND_HEADER, InvalidArgument
 from core.settings.socket_mounts import container_warnings
 from pyswarm.common.http import json_response, parse_json
+from pyswarm.daemon.http.command_client import stays_connected
 from pyswarm.daemon.http.forwarding import Headers, forward_response, forwarded_headers
 from pyswarm.daemon.http.hijack import Hijack, connect_to_engine, upgrade
 from pyswarm.daemon.http.request import engine_of, node_of
 from pyswarm.daemon.proxy.attaching import create_container
+from pyswarm.daemon.proxy.commands import start_command
 from pyswarm.daemon.proxy.swarm_objects import refuse_swarm_container, refuse_volume_prune, without_swarm_containers
 from pyswarm.daemon.proxy.volume_removal import remove_volumes, removed_volume
 from pyswarm.daemon.remote.forwarding import CHANGED_BODY, forward, locate
 from pyswarm.daemon.remote.target import Remote
 from pyswarm.daemon.wire.fields import Fields
-from worker.engine_calls.allowed import parse_any_container_call
+from worker.engine_calls.allowed import parse_any_container_call, parse_call
 from worker.engine_calls.local_engine import CREATES_CONTAINER, LocalEngine
 from worker.engine_calls.network_names import NetworkNames
 
@@ -63,7 +65,11 @@ async def proxy_request(request: web.Request) -> web.StreamResponse:
         # If `locate` has already read the body, `read` returns the body again.
         content = request.content.iter_any() if request.can_read_body else await request.read() or None
         return await _exchange(request, path, headers, content)
-    return await _open_raw_stream(request, path, [*headers, ("Connection", "Upgrade"), ("Upgrade", stream)])
+    headers = [*headers, ("Connection", "Upgrade"), ("Upgrade", stream)]
+    call = parse_call(request.method, path)
+    if call is not None and call.action == "start" and stays_connected(request):
+        return await start_command(request, path, headers, exec_id=call.ref)
+    return await _open_raw_stream(request, path, headers)
 
 
 async def show_containers(request: web.Request) -> web.StreamResponse:

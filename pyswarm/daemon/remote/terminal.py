@@ -1,19 +1,16 @@
 """The manager's side of raw streams: `exec` and `attach`."""
 
-import asyncio
 import json
-from contextlib import suppress
+from collections.abc import AsyncIterator
 from typing import Any
 
 from aiohttp import web
 
-from core.docker.log_frames import STDERR, framed
 from core.errors import PyswarmError
-from core.transport.hijack import until_closed
-from core.transport.streams import MAX_DATA, Stream
+from core.transport.streams import Stream
 from proto.streams_pb2 import EngineResponse, Header
+from pyswarm.daemon.http.command_client import CommandClient
 from pyswarm.daemon.http.forwarding import forward_response
-from pyswarm.daemon.http.hijack import Hijack
 from pyswarm.daemon.remote.commands import LOST, NOT_STARTED, Command
 from pyswarm.daemon.remote.target import Remote
 
@@ -30,65 +27,13 @@ _TERMINAL = EngineResponse(
 the client sends the terminal's size only after the response."""
 
 
-class Client:
-    """A client's connection. `begin` turns it into a raw stream."""
-
-    def __init__(self, request: web.Request, has_terminal: bool) -> None:
-        self._hijack = Hijack(request)
-        self._has_terminal = has_terminal
-
-    @property
-    def begun(self) -> bool:
-        return self._hijack.begun
-
-    def begin(self, response: EngineResponse) -> None:
-        """Send the head of the response."""
-        self._reader, self._writer = self._hijack.begin(response.status, response.reason, _headers(response))
-
-    def show_error(self, text: str) -> None:
-        data = f"{text}\r\n".encode()
-        self._writer.write(data if self._has_terminal else framed(STDERR, data))
-
-    def close(self) -> None:
-        self._hijack.close()
-
-    async def exchange(self, stream: Stream) -> bytes:
-        """Copy data in both directions until the node ends the stream or the client has closed its connection.
-
-        Return the engine's description of the ended command, if the node has sent one.
-        """
-        receiving = asyncio.create_task(self._write_output(stream))
-        others = [asyncio.create_task(self._send_input(stream)), asyncio.create_task(until_closed(self._writer))]
-        try:
-            await asyncio.wait([receiving, others[1]], return_when=asyncio.FIRST_COMPLETED)
-            with suppress(ConnectionError):
-                return await receiving if receiving.done() else b""
-            return b""
-        finally:
-            for task in (receiving, *others):
-                task.cancel()
-            await asyncio.wait([receiving, *others])
-
-    async def _write_output(self, stream: Stream) -> bytes:
-        description = b""
-        async for frame in stream:
-            if frame.WhichOneof("body") == "exit":
-                description = frame.exit.inspected
-            else:
-                self._writer.write(frame.data)
-                await self._writer.drain()
-        return description
-
-    async def _send_input(self, stream: Stream) -> None:
-        with suppress(PyswarmError, ConnectionError):  # `_write_output` raises the error, too
-            while data := await self._reader.read(MAX_DATA):
-                await stream.send_data(data)
-            await stream.end()
-
-
 async def respond_with(request: web.Request, response: EngineResponse, stream: Stream) -> web.StreamResponse:
     """Send the response of the node's engine to the client."""
     return await forward_response(request, response.status, response.reason, _headers(response), stream.data())
+
+
+def _begin(client: CommandClient, response: EngineResponse) -> None:
+    client.begin(response.status, response.reason, _headers(response))
 
 
 def _headers(response: EngineResponse) -> list[tuple[str, str]]:
@@ -96,14 +41,14 @@ def _headers(response: EngineResponse) -> list[tuple[str, str]]:
 
 
 async def attach(remote: Remote) -> web.StreamResponse:
-    client = Client(remote.request, remote.task.spec.container.tty)
+    client = CommandClient(remote.request, remote.task.spec.container.tty)
     try:
         async with remote.open(is_raw=True) as stream:
             response = (await stream.receive()).response
             if response.status != 101:
                 return await respond_with(remote.request, response, stream)
-            client.begin(response)
-            await client.exchange(stream)
+            _begin(client, response)
+            await client.exchange(stream, stream.data())
     except PyswarmError as error:
         if not client.begun:
             raise
@@ -113,17 +58,33 @@ async def attach(remote: Remote) -> web.StreamResponse:
     return web.Response()
 
 
+class _Output:
+    def __init__(self, command: Command) -> None:
+        self._command = command
+        self.is_complete = False
+
+    async def data(self, stream: Stream) -> AsyncIterator[bytes]:
+        """Yield the output, and record the engine's description of the command if it has ended."""
+        async for frame in stream:
+            if frame.WhichOneof("body") == "exit":
+                self.is_complete = True
+                if not json.loads(frame.exit.inspected)["Running"]:
+                    self._command.description = frame.exit.inspected
+            else:
+                yield frame.data
+
+
 async def run_command(remote: Remote, command: Command, options: dict[str, Any]) -> web.StreamResponse:
     """Start a command with `options`, the request's JSON object.
 
     If the connection to the node is lost before the exit code arrives, the client gets the code 255.
     """
     has_terminal = bool(options.get("Tty"))
-    client = Client(remote.request, has_terminal)
-    is_known = False
+    client = CommandClient(remote.request, has_terminal)
+    output = _Output(command)
     try:
         if has_terminal and not options.get("ConsoleSize") and "Upgrade" in remote.request.headers:
-            client.begin(_TERMINAL)
+            _begin(client, _TERMINAL)
             await command.until_sized()
             if command.size.height:
                 options = {**options, "ConsoleSize": [command.size.height, command.size.width]}
@@ -136,20 +97,19 @@ async def run_command(remote: Remote, command: Command, options: dict[str, Any])
                 client.show_error(json.loads(b"".join([data async for data in stream.data()]))["message"])
                 return web.Response()
             if not client.begun:
-                client.begin(response)
+                _begin(client, response)
             command.stream = stream
-            description = await client.exchange(stream)
-            is_known = bool(description)
-            if description and not json.loads(description)["Running"]:
-                command.description = description
+            await client.exchange(stream, output.data(stream))
     except PyswarmError as error:
         if not client.begun:
             raise
         advice = f". The command may still run on node {remote.node}" if command.stream is not None else ""
         client.show_error(f"pyswarm: {error.message}{advice}")
     finally:
-        if client.begun and not (is_known or command.description):
+        if client.begun and not (output.is_complete or command.description):
             command.failed(NOT_STARTED if command.stream is None else LOST)
+        if client.begun and command.stream is None:  # the output is only the reason why it has not started
+            client.end_output()
         command.stream = None
         client.close()
     return web.Response()

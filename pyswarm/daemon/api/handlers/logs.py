@@ -67,6 +67,9 @@ async def stream_log(
                     await response.write(log_data(found, pack, timestamps=timestamps, details=details))
         except PyswarmError as error:
             await response.write(pack(SYSTEM, error_text(error.message)))
+            if is_raw and request.transport is not None:
+                request.transport.close()  # without frames, the client would take the error for a line of the log
+                return response
         await response.write_eof()
     except ConnectionResetError:
         log.debug("the client closed its connection to a log", path=request.path)

@@ -55,6 +55,21 @@ async def test_interrupted_log_ends_with_the_error(session, manager):
     assert data == b"\1\0\0\0\0\0\0\6hello\n\3\0\0\0\0\0\0\x2eError grabbing logs: node vm2 does not answer\n"
 
 
+@pytest.mark.parametrize("has_terminal", [False, True])
+async def test_interrupted_log_fails_the_command(manager, pyswarm, has_terminal):
+    container = ContainerSpec(image="busybox", tty=has_terminal)
+    await manager.cluster.control.create_service(ServiceSpec("shell", task=TaskSpec(container=container)), b"shell")
+
+    async def broken(services, tasks, options):
+        yield [LogLine(data=b"hello\n")]
+        raise errors.Unavailable("node vm2 does not answer")
+
+    manager.cluster.logs = broken
+    failed = await pyswarm.run("service", "logs", "--raw", "shell")
+    assert failed.exit == 1
+    assert "node vm2 does not answer" in failed.stdout + failed.stderr
+
+
 async def test_silent_log_ends_when_the_client_disconnects(session, manager):
     begun, ended = asyncio.Event(), asyncio.Event()
 

@@ -128,11 +128,13 @@ def test_LOG_01_log_is_sorted_and_names_a_frozen_host(talking: Cluster) -> None:
     frozen = talking.host("w2")
     frozen.freeze()
     try:
-        output = docker(talking, follower, "service", "logs", "talk")
+        done = talking.host(follower).run("docker", *SOCKET, "service", "logs", "talk", check=False, timeout=120)
     finally:
         frozen.thaw()
-    assert "incomplete log from node w2" in output[-1]
-    assert len([line for line in output if "incomplete" not in line]) == 40
+    assert done.returncode == 1
+    assert b"incomplete log from node w2" in done.stderr
+    lines = (done.stdout + done.stderr).decode().strip().splitlines()
+    assert len([line for line in lines if "incomplete" not in line]) == 40
     talking.wait_ready(5)
 
 

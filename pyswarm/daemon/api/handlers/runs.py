@@ -8,12 +8,12 @@ from typing import Any, Unpack
 
 from aiohttp import web
 
-from core.docker.log_frames import STDOUT, SYSTEM, FrameParser, framed
+from core.docker.log_frames import SYSTEM, framed
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unavailable
 from core.model import Service, Task, TaskState
 from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.transport.hijack import Connection
-from core.transport.streams import MAX_DATA, Stream
+from core.transport.streams import Stream
 from manager.hazards.writers import check_no_second_writer
 from manager.queries.tasks import ended_by_itself, is_dead, is_wanted
 from manager.teams import policy
@@ -24,6 +24,7 @@ from pyswarm.common.http import as_json, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.http.audit import log_change
+from pyswarm.daemon.http.command_client import input_frames, output_frames
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.hijack import Hijack
 from pyswarm.daemon.http.request import (
@@ -151,10 +152,8 @@ class _Session:
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _send_output(self, stream: Stream) -> None:
-        frames = FrameParser()
-        async for data in stream.data():
-            parts = [(STDOUT, data)] if self._job.spec.task.container.tty else frames.feed(data)
-            self._writer.write(b"".join(framed(*part) for part in parts))
+        async for frame in output_frames(stream.data(), self._job.spec.task.container.tty):
+            self._writer.write(framed(*frame))
             await self._writer.drain()
 
     async def _read_input(self) -> None:
@@ -163,10 +162,8 @@ class _Session:
         The client sends at most INPUT_WINDOW unconfirmed frames, which fit into the queue. So a disconnect is noticed
         even if the command reads no input.
         """
-        frames = FrameParser()
-        while chunk := await self._reader.read(MAX_DATA):
-            for _, data in frames.feed(chunk):
-                await self._input.put(data)
+        async for data in input_frames(self._reader):
+            await self._input.put(data)
 
     async def _send_input(self, stream: Stream) -> None:
         with suppress(PyswarmError):  # the command has ended, or `_send_output` raises the error too

@@ -72,6 +72,7 @@ async def test_command_ends_when_its_user_detaches_from_the_terminal(engine, cal
         preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL),  # under `nohup`, programs ignore it
     )
     running = {"Running": True, "Pid": process.pid, "ExitCode": None, "ContainerID": "/"}
+    running |= {"OpenStdin": True, "OpenStdout": True, "ProcessConfig": {"tty": True}}
     engine.responses[f"/exec/{EXEC}/json"] = running
     start = EngineCall(
         task_id="t", exec_id=EXEC, method="POST", action="start", body=b'{"Tty": true}', version="1.44", is_raw=True

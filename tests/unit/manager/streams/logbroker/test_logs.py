@@ -90,6 +90,7 @@ async def test_LOG_01_log_ends_when_every_node_has_answered() -> None:
                     respond(agent, request, line(task_id, f"from {task_id}")), respond(agent, request, done=True)
                 )
             assert sorted(await reader.end()) == ["from a", "from b"]
+            assert reader.error is None
             assert {(got.service_id, got.node_id, got.task_id) for got in reader.lines} == {
                 ("web", "n1", "a"),
                 ("web", "n2", "b"),
@@ -145,6 +146,7 @@ async def test_LOG_01_warning_names_a_disconnected_node() -> None:
                 assert await reader.end() == ["hello", "warning: incomplete log from node vm2: it is not available"]
                 warning = reader.lines[-1]
                 assert (warning.node_id, warning.task_id, warning.stderr) == ("n2", "b", True)
+                assert reader.error is None
 
 
 @pytest.mark.parametrize("tasks", [(), ("c", "d")])
@@ -172,6 +174,7 @@ async def test_LOG_01_log_ends_if_a_node_disconnects() -> None:
                 await one.next("logs")
                 one.call.cancel()
                 assert "it disconnected before its log was complete" in (await reader.end())[-1]
+                assert reader.error is not None
 
 
 async def test_followed_log_names_a_node_that_is_down_while_its_connection_seems_open() -> None:
@@ -203,6 +206,7 @@ async def test_LOG_01_log_ends_if_a_node_does_not_answer() -> None:
         async with reading(leader, None, "a") as reader:
             await one.next("logs")
             assert await reader.end() == ["warning: incomplete log from node host: it does not answer"]
+            assert reader.error is not None
             assert (await one.next("logs")).close
 
 
@@ -214,6 +218,7 @@ async def test_LOG_01_log_ends_if_a_node_stops_sending() -> None:
             call = one.stub.PublishLogs()
             await call.write(respond(one, request, line("a", "half")))
             assert await reader.end() == ["half", "warning: incomplete log from node host: it does not answer"]
+            assert reader.error is not None
             call.cancel()
 
 
@@ -228,6 +233,7 @@ async def test_LOG_01_errors_and_interrupted_streams_cause_warnings() -> None:
                 "warning: incomplete log from node host: the engine is gone",
                 "warning: incomplete log from node host: its log stream was interrupted",
             ]
+            assert reader.error is not None
 
 
 async def test_LOG_02_log_of_each_new_task_is_requested_once() -> None:

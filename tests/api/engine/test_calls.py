@@ -149,7 +149,7 @@ async def test_pyswarm_exec_chooses_a_running_task(cluster, pyswarm, engine: Fak
     (task,) = cluster.tasks.values()
     container = task.status.container.container_id
     engine.responses = {f"/containers/{container}/exec": {"Id": "e"}, "/exec/e/json": {"Running": False, "ExitCode": 7}}
-    assert (await pyswarm.run("exec", "web", "true")).exit == 7
+    assert (await pyswarm.run("exec", "--tty", "web", "true")).exit == 7  # the fake engine sends no frames
     await cluster.run("idle", replicas=0)
     refused = await pyswarm.run("exec", "idle", "true")
     assert "idle has no running task: to see why, run `pyswarm service explain idle`" in refused.stderr

@@ -56,6 +56,16 @@ async def test_damaged_blob_comes_from_another_holder_and_is_repaired(nodes: Ima
     assert path.read_bytes() == LAYER
 
 
+@pytest.mark.parametrize("size", [0, len(LAYER) // 2, len(LAYER) - 1])
+async def test_cut_transfer_stores_no_blob(nodes: ImageNodes, monkeypatch, size) -> None:
+    source, target = await nodes.add(2, relay=True), await nodes.add(3)
+    await source.hold(WEB)
+    monkeypatch.setattr(source.store, "chunks", lambda _: [LAYER[:size]])
+    with pytest.raises(Unavailable):
+        await target.service.fetch(replace(WEB.order(3, 2), blobs=(blob_of(LAYER),)))
+    assert target.store.sizes() == {}
+
+
 async def test_scrub_finds_a_damaged_blob_that_nobody_reads(nodes: ImageNodes, monkeypatch) -> None:
     monkeypatch.setattr(holder, "FIRST_SCRUB", 0.0)
     monkeypatch.setattr(holder, "SCRUB_INTERVAL", 0.05)

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from tests.support.lab.cluster import fetch, ignoring_errors, new_hosts
+from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -13,8 +14,8 @@ PORT = 8080
 
 
 def clone(cluster, name, nodes):
-    """Start w2 from a copy of a host's disk, after that host is back."""
-    original, copy = cluster.host(name), cluster.host("w2")
+    """Start the last host from a copy of a host's disk, after that host is back."""
+    original, copy = cluster.host(name), cluster.hosts[-1]
     original.poweroff()
     copy.poweroff()
     for part in ("docker", "pyswarm"):
@@ -23,7 +24,7 @@ def clone(cluster, name, nodes):
     power_on(cluster, name)
     cluster.wait_ready(nodes)
     copy.poweron()
-    cluster.wait_for_error("w2", "is a clone")
+    cluster.wait_for_error(copy.name, "is a clone")
     wait_for("the clone is reported", lambda: copy.address in cluster.pyswarm("m1", "status", check=False))
 
 
@@ -73,7 +74,7 @@ def test_cloned_worker_runs_nothing_until_it_replaces_the_original():
         check_served_by(cluster, "w2", m1.address)
 
 
-def test_cloned_sole_manager_stays_off_and_a_worker_follows_its_new_address():
+def test_cloned_sole_manager_stays_off_and_a_worker_follows_its_new_address(tmp_path):
     with new_hosts(1, 2) as cluster:
         m1, w1, _ = cluster.hosts
         cluster.form(hosts=[m1, w1])
@@ -85,6 +86,25 @@ def test_cloned_sole_manager_stays_off_and_a_worker_follows_its_new_address():
         m1.run("sh", "-c", f"ip addr flush dev eth0; ip addr add {address}/24 dev eth0")
         wait_for("m1 has moved", ignoring_errors(lambda: cluster.nodes()["m1"]["Status"]["Addr"] == address))
         wait_for("w1 names the remedy", lambda: "pyswarm join" in cluster.pyswarm("w1", "info"))
-        cluster.pyswarm("w1", "join", "--token", cluster.token("worker"), address)
+        wait_for("w1 is down", lambda: cluster.nodes()["w1"]["Status"]["State"] == "down")
+        laptop = Laptop(tmp_path)
+        with laptop.sshd(w1):
+            added = laptop.pyswarm("-H", cluster.api("m1").host, "node", "add", "root@w1")
+        assert "has the manager's present address" in added.stderr
         cluster.wait_ready(2)
         assert cluster.nodes()["w1"]["ID"] == node_id
+
+
+def test_clone_of_one_of_three_managers_stays_out_after_the_loss_of_the_leader():
+    with new_hosts(3, 1) as cluster:
+        cluster.form("--dispatcher-heartbeat", "3s", hosts=cluster.hosts[:3])
+        clone(cluster, "m3", nodes=3)
+        lost = cluster.leader()
+        other = "m2" if lost == "m1" else "m1"
+        cluster.host(lost).poweroff()
+        wait_for("a new leader works", ignoring_errors(lambda: cluster.nodes(other)[lost]["Status"]["State"] == "down"))
+        assert cluster.nodes(other)["m3"]["ManagerStatus"]["Addr"] == f"{cluster.host('m3').address}:2377"
+        assert cluster.host("w1").address in cluster.pyswarm(other, "status", check=False)
+        cluster.pyswarm("w1", "leave")
+        power_on(cluster, lost)
+        cluster.wait_ready(3)

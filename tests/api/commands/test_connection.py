@@ -54,7 +54,7 @@ async def test_error_after_a_lost_connection_warns_that_the_change_may_have_been
         writer.close()
 
     async with await asyncio.start_unix_server(reply, tmp_path / "broken.sock"):
-        refused = await PyswarmCli(tmp_path / "broken.sock").run("leave")
+        refused = await PyswarmCli(tmp_path / "broken.sock").run("secret", "rm", "word")
     assert "The change may have been made: check before you repeat it" in refused.stderr
 
 

@@ -57,6 +57,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *on_nodes(view, service, live),
         *_ambiguous_names(view, service),
         *findings.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
+        *findings.splits(view, service, live),
         *findings.transfers(view, service),
         *policy.findings_of(view, service),
     ]

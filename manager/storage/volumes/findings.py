@@ -2,9 +2,11 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.model import Service, Task, Volume
+from core.model import Service, ServiceMode, Task, TaskState, Volume
+from core.settings.volumes import PLACEMENT, SHARING, Policy
 from core.words import shortened
 from manager.queries.bindings import users_of
+from manager.queries.data import unbound_data
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.state.store import View
 from manager.storage.volumes import problems
@@ -36,6 +38,23 @@ def of_tasks(view: View, service: Service, live: Sequence[Task], now: int, shown
         verb = "waits for its" if len(names) == 1 else "wait for their"
         message = f"{shortened(', '.join(names), _LONGEST_LIST)} {verb} data: {reason}"
         yield Finding(Code.VOLUME, Severity.WARNING, message)
+
+
+def splits(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
+    """Yield a finding for each volume that replicas write on several nodes, each with its own data."""
+    if service.spec.mode is not ServiceMode.REPLICATED:
+        return
+    for mount in unbound_data(view, service):
+        if not (mount.is_volume and mount.writes) or mount.is_per_slot:
+            continue
+        node_ids = {task.node_id for task in live if task.status.state is TaskState.RUNNING}
+        if len(node_ids) > 1:
+            message = f"{mount} is split: the replicas run on {len(node_ids)} nodes, and each node has its own data"
+            remedy = (
+                f"copy the files to one node, and give the volume the label {SHARING}=all; if it is a cache, give it "
+                f"{PLACEMENT}={Policy.ANY}"
+            )
+            yield Finding(Code.VOLUME, Severity.WARNING, message, remedy)
 
 
 def transfers(view: View, service: Service) -> Iterator[Finding]:

@@ -12,7 +12,6 @@ from core.model import (
     Node,
     Objection,
     Service,
-    ServiceMode,
     ServiceSpec,
     Task,
     TaskState,
@@ -20,7 +19,7 @@ from core.model import (
     Volume,
     VolumeRuns,
 )
-from core.settings.volumes import PLACEMENT, SHARING, BackupMode, Policy, own_labels, settings_of
+from core.settings.volumes import SHARING, BackupMode, Policy, own_labels, settings_of
 from core.units import format_size
 from manager.queries.bindings import (
     Binding,
@@ -35,7 +34,6 @@ from manager.queries.bindings import (
     starts_first,
     users_of,
 )
-from manager.queries.data import unbound_data
 from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_live
@@ -181,26 +179,11 @@ def of_tasks(view: View, service: Service, live: Iterable[Task], now: int) -> li
     if not has_named_volumes(service.spec.task) or level_of(view) < LEVEL_0_3:
         return []
     found: dict[str, Problem] = {}
-    tasks = sorted(live, key=lambda task: (task.slot, task.id))
-    for task in tasks:
+    for task in sorted(live, key=lambda task: (task.slot, task.id)):
         found.update({str(problem): problem for problem in _of_task(view, task, now)})
         if len(found) >= _MOST:
             break
-    return [*found.values(), *_split_volumes(view, service, tasks)]
-
-
-def _split_volumes(view: View, service: Service, tasks: Iterable[Task]) -> Iterator[Problem]:
-    """Yield a problem for each volume that replicas write on several nodes, each with its own data."""
-    node_ids = {task.node_id for task in tasks if task.status.state is TaskState.RUNNING}
-    if service.spec.mode is not ServiceMode.REPLICATED or len(node_ids) < 2:
-        return
-    for mount in unbound_data(view, service):
-        if mount.is_volume and mount.writes and not mount.is_per_slot:
-            yield Problem(
-                f"{mount} is split: the replicas of {service.spec.name} run on {len(node_ids)} nodes, and each node "
-                f"has its own data. To keep them together, copy the files to one node, and give the volume the label "
-                f"{SHARING}=all. If it is a cache, give it {PLACEMENT}={Policy.ANY}"
-            )
+    return list(found.values())
 
 
 def of_task(view: View, task: Task, now: int) -> Iterator[str]:

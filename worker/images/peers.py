@@ -11,9 +11,9 @@ import socket
 import ssl
 import threading
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 
 from core.docker.images import ticket_for
@@ -162,7 +162,8 @@ class Peers:
         async with asyncio.timeout(CONNECT_LIMIT * self._credentials.timeout_factor):
             while True:
                 try:
-                    sock.do_handshake()
+                    with _clearing_tls_errors():
+                        sock.do_handshake()
                 except ssl.SSLWantReadError:
                     await _ready(sock, to_write=False)
                 except ssl.SSLWantWriteError:
@@ -173,14 +174,37 @@ class Peers:
     async def _in_thread(self, sock: ssl.SSLSocket, work: Callable[[], None]) -> None:
         """Run `work`. If this call is cancelled, break the connection and wait for the end of `work`."""
         sock.settimeout(SILENCE_LIMIT * self._credentials.timeout_factor)
-        done = asyncio.get_running_loop().run_in_executor(self._threads, work)
+
+        def run() -> None:
+            with _clearing_tls_errors():
+                work()
+
+        done = asyncio.get_running_loop().run_in_executor(self._threads, run)
         try:
-            await asyncio.shield(done)
+            await asyncio.wait([done])
         except asyncio.CancelledError:
             with suppress(OSError):
                 socket.socket.shutdown(sock, socket.SHUT_RDWR)  # SSLSocket.shutdown would go on without encryption
             await asyncio.gather(done, return_exceptions=True)
             raise
+        done.result()
+
+
+@contextmanager
+def _clearing_tls_errors() -> Iterator[None]:
+    """Empty this thread's OpenSSL error queue if a system call fails in the block.
+
+    With OpenSSL 3.4 or later, Python leaves the error in the queue, and raises it again for the thread's other
+    connections (https://github.com/python/cpython/issues/148594).
+    """
+    try:
+        yield
+    except ssl.SSLError:  # Python has emptied the queue
+        raise
+    except OSError:
+        with suppress(ssl.SSLError):  # Python has no call for this, but empties the queue for each SSLError
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).set_ciphers("none")
+        raise
 
 
 def _read_request(sock: ssl.SSLSocket) -> Message:

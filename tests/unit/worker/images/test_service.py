@@ -3,8 +3,11 @@
 import asyncio
 import os
 import random
+import time
 from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from itertools import repeat
 
 import pytest
 import uvloop
@@ -81,6 +84,25 @@ async def test_holder_refuses_what_the_ticket_does_not_cover(nodes: ImageNodes) 
         with pytest.raises(Unavailable, match=reason):
             await node.service.fetch(order)
         assert node.store.sizes() == {}
+
+
+async def test_broken_transfer_does_not_fail_the_next_one_in_its_thread(nodes: ImageNodes, monkeypatch) -> None:
+    """This needs OpenSSL 3.4 or later to fail, as in Debian 13."""
+    monkeypatch.setattr(peers, "ThreadPoolExecutor", lambda *_: ThreadPoolExecutor(1))
+    source, user = await nodes.add(2, relay=True), await nodes.add(3)
+    await source.hold(OTHER)
+    with monkeypatch.context() as endless:
+        endless.setattr(source.store, "chunks", lambda _: repeat(bytes(CHUNK)))
+        with pytest.raises(Unavailable):
+            await user.service.fetch(OTHER.order(3, 2))
+
+    def pack_slowly(message, pack=peers.pack):
+        time.sleep(0.1)  # only a read that has to wait gets the old error
+        return pack(message)
+
+    monkeypatch.setattr(peers, "pack", pack_slowly)
+    await user.service.fetch(OTHER.order(3, 2))
+    assert user.store.has(OTHER.blobs[0].digest)
 
 
 async def test_node_waits_while_the_holder_is_busy(nodes: ImageNodes, monkeypatch) -> None:

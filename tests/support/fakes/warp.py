@@ -30,3 +30,7 @@ class WarpLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self._warp.skipped
+
+    async def shutdown_default_executor(self, timeout: float | None = None) -> None:
+        """Wait for the threads without the timeout of Python 3.12 and later, to which the clock would jump."""
+        await super().shutdown_default_executor()

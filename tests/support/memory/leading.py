@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -10,7 +10,7 @@ from unittest import mock
 
 import grpc
 
-from core.clock import Clock, SteadyClock
+from core.clock import SECOND, Clock, SteadyClock
 from core.codec import encode
 from core.event_loop import catch_up_with_grpc
 from core.ids import new_id
@@ -230,7 +230,7 @@ class FakeAgent:
 
 @asynccontextmanager
 async def leading(
-    clock: Clock | None = None,
+    clock: ManualClock | None = None,
     prepare: Callable[[Leader], Any] | None = None,
     timeouts: Timeouts | None = None,
     peer: Leader | None = None,
@@ -257,13 +257,11 @@ async def leading(
     await server.start()
     leader.addr = f"127.0.0.1:{port}"
     leader.members.append(Member("one", leader.addr, reachable=True, leader=True))
-    # Pauses of this process extend heartbeat deadlines. Tests with a ManualClock must not depend on such pauses.
-    no_extensions = (
-        mock.patch("manager.dispatcher.liveness.Liveness.extend_deadlines")
-        if isinstance(clock, ManualClock)
-        else nullcontext()
-    )
-    with no_extensions:
+    if clock is None:  # fake agents send no heartbeats by themselves, and a test may take longer than the limit
+        deadlines = mock.patch("core.timing.ClusterTiming.heartbeat_limit", 3600 * SECOND)
+    else:  # pauses of this process extend the deadlines, but only the test may move its clock
+        deadlines = mock.patch("manager.dispatcher.liveness.Liveness.extend_deadlines")
+    with deadlines:
         leader.begin()
         try:
             yield leader

@@ -1,11 +1,14 @@
 """Fixtures with simulated hosts."""
 
+import signal
 from collections.abc import Iterator
 
 import pytest
 
 from tests.e2e.shared_cluster import SharedCluster
 from tests.support.lab.cluster import Cluster
+
+_CREATION_SECONDS = 300
 
 
 @pytest.fixture(scope="session")
@@ -21,4 +24,10 @@ def cluster(shared: SharedCluster) -> Cluster:
 
     It is in the same state as a new cluster, but other test files may have used its hosts.
     """
-    return shared.take()
+    # Any file may have to create the cluster, so this has its own timeout. pytest-timeout uses the same timer.
+    seconds_left, _ = signal.getitimer(signal.ITIMER_REAL)
+    if seconds_left:
+        signal.setitimer(signal.ITIMER_REAL, _CREATION_SECONDS)
+    taken = shared.take()
+    signal.setitimer(signal.ITIMER_REAL, seconds_left)
+    return taken

@@ -126,6 +126,7 @@ def test_node_that_joins_paused_or_drained_gets_no_task(configured: Cluster) -> 
     assert not any(configured.containers(name) for name in ("m1", "m2", "w1"))
 
 
+@pytest.mark.nightly
 def test_task_history_is_limited_by_the_current_setting(configured: Cluster) -> None:
     flags = ("--detach", "--name", "old", "--stop-grace-period", "0s")
     configured.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "100000")

@@ -8,7 +8,7 @@ import pytest
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.shop import SERVE, Shop, steady_requests, web, with_migration
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 PORT = 8650
 
 

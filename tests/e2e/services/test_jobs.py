@@ -49,6 +49,7 @@ def test_JOB_03_update_repeats_a_job_and_removes_old_containers(cluster: Cluster
     wait_for("the old containers are removed", lambda: not before & containers(cluster))
 
 
+@pytest.mark.nightly
 def test_JOB_04_global_job_runs_once_on_every_node(cluster: Cluster) -> None:
     flags = (*HOST_NETWORK, "--mode", "global-job")
     output = docker(cluster, "m3", "service", "create", "--name", "everywhere", *flags, "busybox", "true")
@@ -57,6 +58,7 @@ def test_JOB_04_global_job_runs_once_on_every_node(cluster: Cluster) -> None:
     assert states(cluster, "everywhere") == {"complete": 5}
 
 
+@pytest.mark.nightly
 def test_JOB_05_job_retries_a_failed_task_up_to_the_limit(cluster: Cluster) -> None:
     flags = (*HOST_NETWORK, "--mode", "replicated-job", "--restart-delay", "0s", "--restart-max-attempts", "2")
     docker(cluster, "m1", "service", "create", "-d", "--name", "fails", *flags, "busybox", "sh", "-c", "exit 3")
@@ -66,6 +68,7 @@ def test_JOB_05_job_retries_a_failed_task_up_to_the_limit(cluster: Cluster) -> N
     wait_for("three tasks have failed", ignoring_errors(lambda: states(cluster, "fails") == {"failed": 3}))
 
 
+@pytest.mark.nightly
 def test_rebalance_uses_a_node_that_is_active_again(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "node", "update", "--availability", "drain", "w1")
     cluster.serve("web", 2, 8080, "m1", "--constraint", "node.role==worker")

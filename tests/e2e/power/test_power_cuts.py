@@ -12,8 +12,7 @@ pytestmark = pytest.mark.lab
 
 
 @pytest.fixture(scope="module")
-def cluster(shared) -> Iterator[Cluster]:
-    shared.close()
+def cluster() -> Iterator[Cluster]:
     with new_hosts(1, 1, native=["w1"], disk_size=DISK) as hosts:
         hosts.form(*SLOW_HEARTBEAT)
         yield hosts

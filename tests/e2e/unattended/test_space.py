@@ -56,6 +56,16 @@ def test_team_deploys_at_its_quota_and_its_removed_stack_leaves_nothing(server: 
     assert server.api("m1").get("/pyswarm/images") == []
 
 
+def test_volume_is_removed_while_the_containers_of_its_tasks_are_being_removed(server: Cluster) -> None:
+    compose = COMPOSE.replace("build: .", "image: busybox").encode()
+    for number in range(8):
+        stack = f"race{number}"
+        server.pyswarm("m1", "stack", "deploy", "--detach=false", "--resolve-image=never", "-c=-", stack, input=compose)
+        server.pyswarm("m1", "exec", f"{stack}_db", "sh", "-c", "seq 5000 | xargs touch")  # slows the removal down
+        server.pyswarm("m1", "stack", "rm", "--volumes", stack)
+    assert not server.api("m1").get("/volumes")["Volumes"]
+
+
 def test_disk_without_inodes_is_reported_with_its_cause(server: Cluster) -> None:
     script = "i=0; while true >/cache/$i; do i=$((i+1)); done; exec sleep 1d"
     create(server, "cache", script, "--mount", "src=cache,dst=/cache")

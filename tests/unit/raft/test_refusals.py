@@ -115,6 +115,7 @@ async def test_snapshot_whose_sender_is_silent_does_not_block_the_next_snapshot(
     async with cluster(tmp_path, 2) as group:
         one, two = group.managers
         greeting = pb.RaftSnapshotPart(hello=hello(one, two.raft.own.incarnation).hello)
+        greeting.hello.addr = two.addr  # another address would count as a clone
         state = pb.RaftSnapshotState(entry=pb.RaftEntry(index=99, term=99))
         async with two.credentials.channel(one.addr, MANAGER_NAME) as channel:
             silent = RaftStub(channel).Install(timeout=TIMEOUT)

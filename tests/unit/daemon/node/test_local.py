@@ -42,6 +42,7 @@ class FakeMember:
         self.calls: list[str] = []
         self.keychain = SimpleNamespace(unlock_key=b"")
         self.images = SimpleNamespace(last_copies=list)
+        self.volumes = SimpleNamespace(homes=())
 
     async def enter(self) -> None:
         self.calls.append("enter")

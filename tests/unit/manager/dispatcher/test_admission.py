@@ -11,7 +11,9 @@ from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
 from tests.support.ports import free_port
 
-FAKE_CHANNEL = SimpleNamespace(**dict.fromkeys(("stream_stream", "stream_unary"), lambda method, **_: method))
+FAKE_CHANNEL = SimpleNamespace(
+    **dict.fromkeys(("stream_stream", "stream_unary", "unary_unary"), lambda method, **_: method)
+)
 """Each method of a stub on this channel is only the method's gRPC name."""
 METHODS = DispatcherStub(FAKE_CHANNEL)
 

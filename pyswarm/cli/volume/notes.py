@@ -5,6 +5,7 @@ A daemon of an earlier version lacks these API calls. The functions then find no
 
 from collections.abc import Iterable
 
+from core.levels import LEVEL_0_5
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.volume.calls import find_volume, print_problems
 from pyswarm.client.connection import ApiPath, Client
@@ -40,6 +41,11 @@ def print_plan(client: Client, specs: Iterable[api.ServiceSpec], err: bool = Fal
 
 def print_left_behind(client: Client, node_id: str, before: Iterable[api.Volume]) -> None:
     """Print the remedies for volumes whose tasks have left a drained node. `before` are its earlier volumes."""
+    if client.feature_level() < LEVEL_0_5:  # a newer daemon has reported this before the drain
+        path = ApiPath[api.VolumeNotes](f"/pyswarm/nodes/{node_id}/volumes")
+        notes = unless_not_found(lambda: client.get(path)) or {}
+        for text in notes.get("Drain") or ():
+            print_text(text, err=True)
     staying = {volume["Name"] for volume in volumes_on(client, node_id)}
     print_lost(client, (volume for volume in before if volume["Name"] not in staying))
 

@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+from core.levels import LEVEL_0_5
 from pyswarm.client.compose.binds import bind_mounts
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.interpolation import PROJECT_NAME
@@ -14,12 +15,18 @@ from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.hazards import hazards_of, report
+from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.lookups import services_by_name
 from pyswarm.common import api
 
 
 def check_data(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> None:
     """Report the managers' warnings, and raise OperationFailed for their refusals. Change nothing."""
+    if any(map(named_volumes, desired.services)) and client.feature_level() < LEVEL_0_5:
+        reporter.warn_once(
+            "WARNING: the daemon is too old to check whether this deployment shares or hides data: run "
+            "`pyswarm node upgrade`"
+        )
     files = desired.source
     in_checkout = _checkout_paths(desired) if not client.is_remote and options.project_paths != "node" else []
     proposal: api.Proposal = {

@@ -201,6 +201,14 @@ async def test_cluster_with_an_earlier_manager_stores_no_origin(stack, cluster):
     assert [release.options.origin for release in cluster.store.all(Release)] == [None]
 
 
+async def test_daemon_of_0_4_is_named_as_too_old_and_still_explains_a_drain(stack, shop, pyswarm, monkeypatch):
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 6)
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.hazards.hazards_of", lambda *_: [])
+    assert "the daemon is too old to check" in (await stack("plan", SHOP)).stderr
+    drained = await pyswarm("node", "update", "--availability=drain", "w1")
+    assert "volume shop_data stays on w1, so the tasks of shop_db stop" in drained.stderr
+
+
 async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, cluster, tmp_path):
     (tmp_path / "compose.yml").write_text("services: {db: {image: postgres, volumes: [./data:/data, ./etc:/e:ro]}}")
     arguments = (*FLAGS, f"-c{tmp_path}/compose.yml", "shop")
@@ -215,3 +223,8 @@ async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, c
     ):
         planned = await pyswarm.run("stack", "plan", *flags, *arguments, environment={"CI": "true", **variables})
         assert (planned.exit, "checkout" in planned.stderr) == (2, False)
+
+    await pyswarm("stack", "deploy", "--detach", "--project-paths=node", *arguments)
+    again = await pyswarm.run("stack", "deploy", "--detach", *arguments, environment={"CI": "true"})
+    assert again.exit == 0
+    assert f"WARNING: shop_db mounts {tmp_path}/data from the checkout" in again.stderr

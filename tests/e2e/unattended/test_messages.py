@@ -41,6 +41,10 @@ def deploy(cluster: Cluster, manager: str, script: str) -> None:
     cluster.pyswarm(manager, "stack", "deploy", "--detach=false", "-c", "-", "shop", input=file, check=False)
 
 
+def queued_messages(cluster: Cluster) -> int:
+    return sum(notifier["Queued"] for notifier in cluster.api("m1").get("/pyswarm/notifiers"))
+
+
 def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None:
     own, of_volume, checked = (tmp_path / name for name in ("own", "of-volume", "checked"))
     with new_hosts(managers=3, workers=1, disk_size=1 << 30) as cluster, ExitStack() as stack:
@@ -80,6 +84,8 @@ def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None
 
         assert cluster.leader() == "m1"
         wait_for("some messages have arrived", lambda: len(hook.messages) >= 3 and hook.titles == mail.titles, 180)
+        # A new leader repeats a message whose delivery the old one has not recorded.
+        wait_for("the deliveries are recorded", lambda: not queued_messages(cluster))
         hook.status = 503
         cluster.host("m1").poweroff()
         begin = time.monotonic()

@@ -84,15 +84,24 @@ def restart(cluster: Cluster, source: Host, target: Host) -> None:
     scale(cluster, 1)
 
 
-def pgbench(cluster: Cluster, *arguments: str) -> list[str]:
-    server = f"host={cluster.host('m1').address} port={PORT} user=postgres password={PASSWORD} sslmode=disable"
+def pgbench(cluster: Cluster, port: int, *arguments: str) -> list[str]:
+    server = f"host={cluster.host('m1').address} port={port} user=postgres password={PASSWORD} sslmode=disable"
     return ["pgbench", *arguments, server]
 
 
+def fill(cluster: Cluster, database: Database, megabytes: int, port: int = PORT) -> None:
+    """Create pgbench's tables."""
+    database.query("ALTER SYSTEM SET max_wal_size = '160MB'")  # otherwise, the log adds another gigabyte
+    database.query("SELECT pg_reload_conf()")
+    command = pgbench(cluster, port, "--initialize", "--init-steps=dtGvp", f"-s{megabytes // MEGABYTES_PER_SCALE}")
+    subprocess.run(command, check=True, capture_output=True)
+    database.query("CHECKPOINT")
+
+
 @contextmanager
-def load(cluster: Cluster, rate: int) -> Iterator[None]:
+def load(cluster: Cluster, rate: int, port: int = PORT) -> Iterator[None]:
     """Run pgbench until the database stops."""
-    command = pgbench(cluster, "--no-vacuum", "--client=4", f"--rate={rate}", "--time=3600")
+    command = pgbench(cluster, port, "--no-vacuum", "--client=4", f"--rate={rate}", "--time=3600")
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
             time.sleep(WARM_UP)
@@ -140,11 +149,7 @@ def main() -> None:
     results = {}
     with postgres_cluster(1, 2, on_disk=True) as cluster:
         database = create_postgres(cluster, "db", PORT, NAME, "--constraint", "node.role==worker")
-        database.query("ALTER SYSTEM SET max_wal_size = '160MB'")  # otherwise, the log adds another gigabyte
-        database.query("SELECT pg_reload_conf()")
-        fill = pgbench(cluster, "--initialize", "--init-steps=dtGvp", f"-s{options.megabytes // MEGABYTES_PER_SCALE}")
-        subprocess.run(fill, check=True, capture_output=True)
-        database.query("CHECKPOINT")
+        fill(cluster, database, options.megabytes)
         for megabits in options.link or (1000, 0):
             found: dict[str, list[float]] = {name: [] for name in cases}
             for _ in range(options.rounds):

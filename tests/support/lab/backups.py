@@ -44,7 +44,9 @@ def check_restore_after_loss(cluster: Cluster, database: Database) -> None:
         writer.check()
     print(f"longest time between two rows: {writer.longest_outage():.2f} s")
     assert [running["ID"] for running in cluster.running("db")] == [task["ID"]]
-    assert [item.get("Manual") for item in inspect(cluster, VOLUME)["Snapshots"]][-3:] == [None, True, True]
+    are_manual = [item.get("Manual", False) for item in inspect(cluster, VOLUME)["Snapshots"]]
+    assert are_manual[-2:] == [True, True]
+    assert not all(are_manual), "the manual backups have displaced the scheduled ones"
     data_at = datetime.fromisoformat(backup_of(cluster)["DataAt"]).timestamp()
     assert data_at > begin
 

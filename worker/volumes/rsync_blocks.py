@@ -24,8 +24,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 LARGE = 1024 * 1024
 """Smaller files are left to rsync."""
-BLOCK = 8192
-_CHUNK = 64 * BLOCK
+_BLOCK = 8192
+_CHUNK = 64 * _BLOCK
 _KEY_SIZE, _DIGEST_SIZE, _NONCE = 16, 16, bytes(12)
 _OFFSET = struct.Struct("!q")
 _COMPLETE, _SKIPPED = -1, -2
@@ -46,7 +46,7 @@ def updatable(folder: Path, paths: Sequence[str]) -> list[str]:
     """Return the paths of the regular files without further hard links, which would change too."""
     found = []
     for path in paths:
-        with suppress(OSError), open_regular(folder, path, os.O_RDONLY) as file:
+        with suppress(OSError), _open(folder, path, os.O_RDONLY) as file:
             if os.fstat(file.fileno()).st_nlink == 1:
                 found.append(path)
     return found
@@ -59,9 +59,9 @@ def send(sock: socket.socket, folder: Path, files: Sequence[File]) -> list[File]
         key = AESGCM(_read(incoming, _KEY_SIZE))
         for file in files:
             try:
-                source = open_regular(folder, file.path, os.O_RDONLY)
+                source = _open(folder, file.path, os.O_RDONLY)
             except OSError:  # rsync will report the error, unless the file has vanished
-                _read(incoming, -(-file.length // BLOCK) * _DIGEST_SIZE)
+                _read(incoming, -(-file.length // _BLOCK) * _DIGEST_SIZE)
                 outgoing.write(_OFFSET.pack(_SKIPPED))
                 continue
             with source:
@@ -79,7 +79,7 @@ def receive(sock: socket.socket, folder: Path, files: Sequence[File]) -> None:
         digests = thread.submit(_send_digests, sock, folder, files)
         try:
             for file in files:
-                with open_regular(folder, file.path, os.O_WRONLY) as target:
+                with _open(folder, file.path, os.O_WRONLY) as target:
                     _write_blocks(incoming, target, file)
         except ConnectionResetError:
             digests.result()  # its error may be the cause
@@ -95,7 +95,7 @@ def _send_digests(sock: socket.socket, folder: Path, files: Sequence[File]) -> N
         with sock.makefile("wb") as outgoing:
             outgoing.write(secret)
             for file in files:
-                with open_regular(folder, file.path, os.O_RDWR) as target:
+                with _open(folder, file.path, os.O_RDWR) as target:
                     target.truncate(file.length)
                     outgoing.writelines(_digest(key, block) for _, block in _blocks(target, file.length))
     except OSError:
@@ -105,22 +105,18 @@ def _send_digests(sock: socket.socket, folder: Path, files: Sequence[File]) -> N
 
 def _write_blocks(incoming: BinaryIO, target: FileIO, file: File) -> None:
     while (offset := _OFFSET.unpack(_read(incoming, _OFFSET.size))[0]) >= 0:
-        write_block(target, offset, _read(incoming, min(BLOCK, file.length - offset)))
+        block = _read(incoming, min(_BLOCK, file.length - offset))
+        if block == bytes(_BLOCK) and _punch_hole(target, offset):
+            continue
+        while block:
+            count = os.pwrite(target.fileno(), block, offset)
+            block, offset = block[count:], offset + count
     if offset == _COMPLETE:
         os.utime(target.fileno(), ns=(file.modified_at, file.modified_at))
 
 
-def write_block(target: FileIO, offset: int, block: bytes) -> None:
-    """Write the block, or make a hole for a block of zeros."""
-    if block == bytes(BLOCK) and _punch_hole(target, offset):
-        return
-    while block:
-        count = os.pwrite(target.fileno(), block, offset)
-        block, offset = block[count:], offset + count
-
-
 def _punch_hole(target: FileIO, offset: int) -> bool:
-    return not _libc.fallocate64(target.fileno(), _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(BLOCK))
+    return not _libc.fallocate64(target.fileno(), _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(_BLOCK))
 
 
 def _blocks(file: FileIO, length: int) -> Iterator[tuple[int, memoryview]]:
@@ -128,8 +124,8 @@ def _blocks(file: FileIO, length: int) -> Iterator[tuple[int, memoryview]]:
     for start in range(0, length, _CHUNK):
         size = min(_CHUNK, length - start)
         chunk = memoryview(os.pread(file.fileno(), size, start).ljust(size, b"\0"))
-        for offset in range(0, size, BLOCK):
-            yield start + offset, chunk[offset : offset + BLOCK]
+        for offset in range(0, size, _BLOCK):
+            yield start + offset, chunk[offset : offset + _BLOCK]
 
 
 def _digest(key: AESGCM, block: memoryview) -> bytes:
@@ -147,7 +143,7 @@ def _read(incoming: BinaryIO, size: int) -> bytes:
     return data
 
 
-def open_regular(folder: Path, path: str, flags: int) -> FileIO:
+def _open(folder: Path, path: str, flags: int) -> FileIO:
     """Open a regular file in `folder`, without following any symbolic link."""
     names = path.split("/")
     if ".." in names:

@@ -79,7 +79,7 @@ async def _copy(request: Message, daemon: Daemon) -> None:
     folder = Path(request["folder"])
     with _os_errors():
         rsync_jail.prepare()
-        source = Source(Path(request["source"]), request["source_id"], LocalDestination(folder), None, folder / "data")
+        source = Source(Path(request["source"]), request["source_id"], LocalDestination(folder), None, is_local=True)
         is_last = (await daemon.call("next"))["is_last"]
         while True:
             await source.send(await source.scan(), may_change=not is_last, is_last=is_last)
@@ -96,7 +96,7 @@ async def _send(request: Message, daemon: Daemon) -> None:
                 return
             destination = RemoteDestination(connection)
             progress = None if is_last else _Reporter(daemon).report
-            source = Source(Path(request["source"]), request["source_id"], destination, progress, local_copy=None)
+            source = Source(Path(request["source"]), request["source_id"], destination, progress, is_local=False)
             for number in range(request["rounds"]):
                 began = time.monotonic()
                 scan = await source.scan()

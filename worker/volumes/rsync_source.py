@@ -9,7 +9,7 @@ from pathlib import Path
 from subprocess import PIPE
 
 from core.errors import Unavailable
-from worker.volumes import direct_copy, rsync_blocks, rsync_files, rsync_jail, rsync_output
+from worker.volumes import rsync_blocks, rsync_files, rsync_jail, rsync_output
 from worker.volumes.rsync_blocks import LARGE, File
 from worker.volumes.rsync_destination import Destination
 from worker.volumes.rsync_files import Scan
@@ -22,17 +22,14 @@ Progress = Callable[[int, int], Awaitable[None]]
 
 
 class Source:
-    """`local_copy` is the folder with the destination's files, if it is on this node."""
-
     def __init__(
-        self, folder: Path, source_id: str, destination: Destination, progress: Progress | None, local_copy: Path | None
+        self, folder: Path, source_id: str, destination: Destination, progress: Progress | None, is_local: bool
     ) -> None:
         self._listener = rsync_jail.add_source(folder)
         self._id = source_id
         self._destination = destination
         self._progress = progress
-        self._flags = (*_FLAGS, "--whole-file") if local_copy else _FLAGS
-        self._local_copy = local_copy
+        self._flags = (*_FLAGS, "--whole-file") if is_local else _FLAGS
 
     async def scan(self) -> Scan:
         stamps = frozenset(await self._destination.stamps())
@@ -43,15 +40,7 @@ class Source:
         if not is_last:
             await asyncio.to_thread(rsync_files.sync_filesystem, rsync_jail.SOURCE)
         await self._destination.store(scan.unchanged, sync=False)
-        if self._local_copy is None:
-            updated = await self._update_large_files(scan)
-        else:
-            files = [File(path, *facts) for path, facts in scan.changed.items()]
-            wanted = files if is_last else await self._large_files(scan)
-            updated = await asyncio.to_thread(direct_copy.update, rsync_jail.SOURCE, self._local_copy, wanted)
-            has_all = is_last and len(updated) == len(files)
-            if has_all and await asyncio.to_thread(direct_copy.finish, rsync_jail.SOURCE, self._local_copy):
-                return
+        updated = await self._update_large_files(scan)
         if not scan.unchanged and not updated:
             await self._run(scan, ["--ignore-times", "--delete"], may_change)
         else:
@@ -62,14 +51,10 @@ class Source:
         if not is_last:
             await self._destination.store(scan.stable, sync=True)
 
-    async def _large_files(self, scan: Scan) -> list[File]:
-        """Return the changed large files that can be updated in place."""
-        large = [path for path, (length, _) in scan.changed.items() if length > LARGE]
-        return [File(path, *scan.changed[path]) for path in await self._destination.updatable(large)]
-
     async def _update_large_files(self, scan: Scan) -> set[str]:
         """Send the changed blocks of the large files that the copy has. Return the paths of these files."""
-        files = await self._large_files(scan)
+        large = [path for path, (length, _) in scan.changed.items() if length > LARGE]
+        files = [File(path, *scan.changed[path]) for path in await self._destination.updatable(large)]
         if not files:
             return set()
         ours, theirs = socket.socketpair()

@@ -85,6 +85,9 @@ def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool)
         except PyswarmError as error:
             click.echo(f"{error.message}\nThe command's exit code is unknown, and it may still run.", err=True)
             return _UNKNOWN
+        except KeyboardInterrupt:
+            click.echo("Interrupted. The command may still run in the container.", err=True)
+            raise
 
 
 def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:

@@ -54,6 +54,13 @@ def test_exit_code_is_the_commands_own_or_255(monkeypatch, answers, code) -> Non
     assert execs._run(Daemon(*answers), "e", has_terminal=False, is_interactive=False) == code
 
 
+def test_interrupt_says_that_the_command_may_still_run(monkeypatch, capsys) -> None:
+    monkeypatch.setattr(execs, "exchange", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        execs._run(Daemon(), "e", has_terminal=False, is_interactive=False)
+    assert "may still run" in capsys.readouterr().err
+
+
 def test_closed_output_is_not_reported_as_a_lost_daemon(monkeypatch) -> None:
     """A BrokenPipeError must reach `main`, which then exits without a message."""
     client, daemon = socket.socketpair()

@@ -73,7 +73,7 @@ def _deletion(volume: Volume, lost: Sequence[BackupSnapshot]) -> Hazard:
     if len(lost) > _MOST_IDS:
         named += f", and others up to {time_of(lost[-1].at)}"
     count = f"{len(lost)} more {pluralize(len(lost), 'snapshot')}"
-    message = f"after this change, the next backup of volume {volume.spec.name} deletes {count}: {named}"
+    message = f"after this change, the next scheduled backup of volume {volume.spec.name} deletes {count}: {named}"
     return Hazard(HazardCode.DELETED, message)
 
 

@@ -27,8 +27,6 @@ class Deployment:
     stack: str
     is_safe: bool = False
     """Whether the release policy is `safe`."""
-    shares_data: bool = False
-    """Whether the user has given --share-data."""
     origin: Origin | None = None
     is_named_by_folder: bool = False
     checkout_paths: Sequence[str] = ()
@@ -48,6 +46,8 @@ class Proposal:
     rebalanced: Sequence[str] = ()
     deployment: Deployment | None = None
     """Set if `specs` are all services in a stack's files."""
+    shares_data: bool = False
+    """Whether the user has given --share-data, or rolls back to earlier specs."""
     volume_commands: Sequence[VolumeCommand] = ()
     adopted_paths: Mapping[str, Node] = field(default_factory=dict)
     updated_node: Node | None = None

@@ -46,7 +46,7 @@ def _changed_mounts(view: View, old: Service, new: Service) -> Iterator[str]:
         kept = [item for item in new_mounts if item.name == mount.name]
         in_place = next((item for item in kept if item.target == mount.target), None)
         if not kept:
-            yield _no_longer_mounted(str(mount), name, _hosts(mount))
+            yield _no_longer_mounted(str(mount), name, _hosts(mount)) + _rename_advice(mount, new_mounts)
         elif in_place is None:
             yield (
                 f"{name} gets {mount} at {kept[0].target} instead of {mount.target}. If it still uses {mount.target}, "
@@ -58,6 +58,17 @@ def _changed_mounts(view: View, old: Service, new: Service) -> Iterator[str]:
             for target in added_targets:
                 if target.startswith(f"{mount.target}/"):
                     yield f"the new mount of {name} at {target} hides what {mount} has at this path"
+
+
+def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:
+    """Return further sentences if an empty volume takes the place of the volume `old`."""
+    new = next((mount for mount in new_mounts if mount.target == old.target), None)
+    if new is None or not (old.is_volume and new.is_volume) or new.hosts or not new.is_local:
+        return ""
+    text = f". The service starts with the empty {new}. To keep the data, mount the old volume"
+    if old.is_per_slot:  # with the first slot's name, all replicas would share one volume
+        return f"{text}: in a compose file, keep its `name:`"
+    return f"{text}: in a compose file, give the volume `name: {old.name}`"
 
 
 def _abandoned_volumes(view: View, service: Service) -> Iterator[str]:

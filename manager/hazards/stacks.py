@@ -50,14 +50,23 @@ def other_project(view: View, proposal: Proposal) -> Iterator[Hazard]:
     elif not all(matches):
         source = "a Git repository with another remote or history"
     elif last.options.origin.folder != deployment.origin.folder:
-        source = f"another folder, {last.options.origin.folder}"
+        source = f"another folder, {_folder_in_words(last.options.origin)}"
     else:
         return
+    verb = "would replace" if refusal else "replace"
     message = (
-        f"stack {stack} was deployed from {source} (release {last.number}). These files replace its services, and use "
+        f"stack {stack} was deployed from {source} (release {last.number}). These files {verb} its services, and use "
         "its volumes. For a separate stack, give another name in the command, or as `name:` in the file"
     )
     yield Hazard(HazardCode.OTHER_PROJECT, message, refusal)
+
+
+def _folder_in_words(origin: Origin) -> str:
+    if not origin.folder.startswith("./"):
+        return origin.folder
+    folder = "the top folder" if origin.folder == "./" else origin.folder
+    commit = f" whose first commit is {origin.first_commit[:7]}" if origin.first_commit else ""
+    return f"{folder} of a Git repository{commit}"
 
 
 def _repository_matches(one: Origin, other: Origin) -> list[bool]:
@@ -120,7 +129,7 @@ def foreign_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 f"the stack {min(others)} mounts the volume {name} too, so both would use the same data: choose "
                 "another name, or write `external: true` to share it"
             )
-            is_refused = deployment.is_safe and not deployment.shares_data and deployment.stack not in owners[name]
+            is_refused = deployment.is_safe and not proposal.shares_data and deployment.stack not in owners[name]
             yield Hazard(HazardCode.FOREIGN_VOLUME, message, SHARE_DATA if is_refused else "", volume=name)
 
 

@@ -9,6 +9,7 @@ from core.model import Service, ServiceMode, ServiceSpec, Volume
 from core.settings.hazards import HazardCode
 from core.settings.labels import IMAGE
 from core.settings.volumes import Sharing, settings_of
+from manager.hazards.databases import holds_database
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.stacks import SHARE_DATA, left_over
 from manager.queries.bindings import size_of, tasks_using, users_of
@@ -71,8 +72,7 @@ def _beside_former(proposal: Proposal, writer: _Writer, former: _Writer) -> Iter
         f"{name} would write to {mount} while {old_name}, which is not in the files, still does. Two copies of a "
         f"database damage its data. If you have renamed the service, add --prune, which removes {old_name}"
     )
-    assert proposal.deployment is not None, "only a deployment leaves services over"
-    is_allowed = proposal.deployment.shares_data or mount.allows_writers
+    is_allowed = proposal.shares_data or mount.allows_writers
     refusal = SHARE_DATA if _is_renamed(writer, former) and not is_allowed else ""
     yield Hazard(HazardCode.SECOND_WRITER, message, refusal, service=name)
 
@@ -131,16 +131,47 @@ def check_no_second_writer(view: View, spec: ServiceSpec) -> None:
 
 
 def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Yield a hazard if data that had one writer gets several."""
+    """Yield a hazard if data that had one writer gets several. Refuse this for a well-known database."""
+    refusal = "" if proposal.shares_data else "To continue anyway, add --share-data"
     for old, new in service_changes(view, proposal):
-        if old is None or new.spec.mode is not ServiceMode.REPLICATED:
+        if new.spec.mode is not ServiceMode.REPLICATED or size_of(view, new) <= 1:
             continue
-        if size_of(view, old) > 1 or size_of(view, new) <= 1:
+        databases = _newly_shared_databases(view, old, new)
+        for mount in databases:
+            yield _several_replicas(new, mount, refusal)
+        if old is None or size_of(view, old) > 1:
             continue
         for mount in written_data(view, new):
-            if not (mount.is_per_slot or mount.allows_writers):
-                yield Hazard(
-                    HazardCode.SECOND_WRITER,
-                    f"several replicas of {new.spec.name} may write to {mount} at the same time. Two copies of a "
-                    "database damage its data: keep a database at one replica",
-                )
+            if not (mount.is_per_slot or mount.allows_writers or mount in databases):
+                yield _several_replicas(new, mount)
+
+
+def _several_replicas(service: Service, mount: DataMount, refusal: str = "") -> Hazard:
+    message = (
+        f"several replicas of {service.spec.name} may write to {mount} at the same time. Two copies of a "
+        "database damage its data: keep a database at one replica"
+    )
+    return Hazard(HazardCode.SECOND_WRITER, message, refusal, service=service.spec.name)
+
+
+def _newly_shared_databases(view: View, old: Service | None, new: Service) -> list[DataMount]:
+    shared = _shared_databases(view, new)
+    if old is None:
+        return [mount for mount in shared if mount.hosts]
+    if size_of(view, new) > size_of(view, old):
+        return shared
+    known = {mount.name for mount in _shared_databases(view, old)}  # existing deployments must keep working
+    return [mount for mount in shared if mount.name not in known]
+
+
+def _shared_databases(view: View, service: Service) -> list[DataMount]:
+    """Return the mounts in which two replicas could open the same database. No label of a volume makes that safe."""
+    task = service.spec.task
+    is_one_per_node = task.placement is not None and task.placement.max_replicas == 1
+    found = []
+    for mount in data_mounts(view, service):
+        is_per_task = mount.is_per_slot or ".Task." in mount.name
+        is_alone_on_node = mount.is_local and is_one_per_node
+        if mount.writes and not (is_per_task or is_alone_on_node) and holds_database(task.container, mount.target):
+            found.append(mount)
+    return found

@@ -35,7 +35,7 @@ def check_target_secret(view: View, secret: Secret, data: bytes) -> None:
         raise FailedPrecondition(
             f"{subject}, and another {PASSWORD} would lock its backups. Other lines may change. For a new password, "
             "add it to each repository with `restic key add`, put it into a new secret, and run "
-            f"`pyswarm volume target update --secret NEW_SECRET {target.spec.name}`"
+            f"`pyswarm volume target update --secret NEW_SECRET --key-added {target.spec.name}`"
         )
 
 

@@ -51,8 +51,8 @@ def splits(view: View, service: Service, live: Sequence[Task]) -> Iterator[Findi
         if len(node_ids) > 1:
             message = f"{mount} is split: the replicas run on {len(node_ids)} nodes, and each node has its own data"
             remedy = (
-                f"copy the files to one node, and give the volume the label {SHARING}=all; if it is a cache, give it "
-                f"{PLACEMENT}={Policy.ANY}"
+                f"copy the files to one node, and give the volume the label {SHARING}=all (never for a database); "
+                f"if it is a cache, give it {PLACEMENT}={Policy.ANY}"
             )
             yield Finding(Code.VOLUME, Severity.WARNING, message, remedy)
 

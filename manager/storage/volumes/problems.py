@@ -270,7 +270,7 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
     if starts_first(view, service) and (names := exclusive_volumes(view, service)):
         found.append(
             f"updates stop the old task first, because two tasks would write to volume {names[0]}. If that is safe, "
-            f"give the volume the label {SHARING}=all"
+            f"give the volume the label {SHARING}=all (never for a database)"
         )
     return found
 
@@ -343,7 +343,7 @@ def _why_unbound(view: View, service: Service, mounted: Mounted) -> Iterator[str
         yield (
             f"volume {name} has separate data on each node, because the service has several replicas. For one volume "
             f"per replica, add {{{{.Task.Slot}}}} to its name; for one volume on one node, give it the label "
-            f"{SHARING}=all"
+            f"{SHARING}=all (never for a database)"
         )
     elif starts_first(view, service):
         yield (

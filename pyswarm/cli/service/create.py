@@ -14,7 +14,7 @@ from pyswarm.cli.service.change import env_key
 from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.service.explain import print_explanation
 from pyswarm.cli.service.families import check_scalable, sidecar_option
-from pyswarm.cli.service.flags import apply_shared, shared_flags
+from pyswarm.cli.service.flags import apply_shared, share_data_option, shared_flags
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
@@ -80,6 +80,7 @@ def _random_name() -> str:
 )
 @click.option("--dry-run", is_flag=True, help="Show which nodes the tasks would run on, without creating the service.")
 @create_lists
+@share_data_option
 @shared_flags
 @click.pass_obj
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: FlagValue) -> None:
@@ -94,7 +95,7 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: F
     image = template["ContainerSpec"]["Image"]
     headers = headers_to_store(client, image, Console().warn) if given["with_registry_auth"] else {}
     warning = "" if given["no_resolve_image"] else pin_image(client, template, headers)
-    check_change(client, {"Services": [spec]}, print_once)
+    check_change(client, {"Services": [spec], "ShareData": given["share_data"]}, print_once)
     if given["dry_run"]:
         print_explanation(client.post(ApiPath[api.Explanation]("/pyswarm/services/dry-run"), spec), is_dry_run=True)
         print_plan(client, [spec])

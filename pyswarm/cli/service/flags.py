@@ -25,6 +25,9 @@ from pyswarm.cli.service.run_options import apply_single, single_flags
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 
+share_data_option = click.option(
+    "--share-data", is_flag=True, help="Continue although several replicas may write to a database's data directory."
+)
 detach_option = click.option(
     "-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the service to converge."
 )

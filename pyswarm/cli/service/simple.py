@@ -9,7 +9,7 @@ from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_scale
 from pyswarm.cli.service.arguments import service_argument, services_argument
 from pyswarm.cli.service.families import check_scalable
-from pyswarm.cli.service.flags import detach_option, quiet_progress_option
+from pyswarm.cli.service.flags import detach_option, quiet_progress_option, share_data_option
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_calls import check_update, send_update
@@ -24,8 +24,9 @@ from pyswarm.common import api
     "targets", metavar="SERVICE=REPLICAS [SERVICE=REPLICAS...]", nargs=-1, required=True, shell_complete=complete_scale
 )
 @detach_option
+@share_data_option
 @click.pass_obj
-def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
+def scale(client: Client, targets: tuple[str, ...], detach: bool, share_data: bool) -> None:
     for target in targets:
         name, _, count = target.partition("=")
         if not (name and count):
@@ -34,7 +35,7 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
 
     def scale_one(target: str) -> None:
         name, _, count = target.partition("=")
-        scaled[name] = _scale(client, name, count)
+        scaled[name] = _scale(client, name, count, share_data)
         replicas = scaled[name]["Spec"]["Mode"].get("Replicated", {}).get("Replicas", int(count))
         click.echo(f"{name} scaled to {replicas}")
 
@@ -51,7 +52,7 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
     fail_if(errors)
 
 
-def _scale(client: Client, name: str, count: str) -> api.Service:
+def _scale(client: Client, name: str, count: str, share_data: bool) -> api.Service:
     """Set the number of replicas of the service `name`, and return the service. Raises click.ClickException."""
     if not (count.isascii() and count.isdigit()):
         raise click.ClickException(f"{name}: invalid replicas value {count}: write it like {name}=3")
@@ -65,7 +66,7 @@ def _scale(client: Client, name: str, count: str) -> api.Service:
             mode["ReplicatedJob"]["TotalCompletions"] = int(count)
         else:
             raise click.ClickException(f"{name}: scale can only be used with replicated or replicated-job mode")
-        check_update(client, current, Console())
+        check_update(client, current, Console(), share_data=share_data)
         send_update(client, current, Console())
     except ApiError as error:
         raise click.ClickException(f"{name}: {error.message}") from None

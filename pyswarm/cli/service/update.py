@@ -10,7 +10,7 @@ from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.change import change_spec, unmatched_removals
 from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.service.families import check_scalable, removal_flags
-from pyswarm.cli.service.flags import shared_flags
+from pyswarm.cli.service.flags import share_data_option, shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY
@@ -51,6 +51,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed; run a cron job now.")
 @removal_flags
 @click.option("--rollback", is_flag=True, help="Rollback to previous specification.")
+@share_data_option
 @shared_flags
 @click.pass_obj
 def update(client: Client, /, service: str, **given: FlagValue) -> None:
@@ -70,7 +71,7 @@ def update(client: Client, /, service: str, **given: FlagValue) -> None:
         warnings.append(pin_image(client, template, headers))
     if given["route_add"]:
         offer_consent(client, [current["Spec"]])
-    check_update(client, current, Console(), rollback=given["rollback"])
+    check_update(client, current, Console(), rollback=given["rollback"], share_data=given["share_data"])
     send_update(client, current, Console(), rollback=given["rollback"], headers=headers)
     for warning in filter(None, warnings):
         print_text(warning, err=True)

@@ -156,7 +156,7 @@ _OPTIONS = (
         "--share-data",
         is_flag=True,
         help="Deploy although a service would write to the volume of another stack, or of an equal service that is no "
-        "longer in the files.",
+        "longer in the files, or several replicas to a database's data directory.",
     ),
     click.option(
         "--ttl",

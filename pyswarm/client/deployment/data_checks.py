@@ -31,10 +31,10 @@ def check_data(client: Client, desired: DesiredStack, options: DeployOptions, re
     in_checkout = _checkout_paths(desired) if not client.is_remote and options.project_paths != "node" else []
     proposal: api.Proposal = {
         "Services": with_placeholder_ids(desired.services),
+        "ShareData": options.share_data,
         "Deployment": {
             "Stack": desired.name,
             "Safe": options.is_safe,
-            "ShareData": options.share_data,
             "Origin": origin_of(files.folder),
             "NamedByFolder": options.has_default_name and not (files.name or files.variables.get(PROJECT_NAME)),
             "CheckoutPaths": in_checkout,

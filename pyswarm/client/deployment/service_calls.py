@@ -66,11 +66,13 @@ def check_services(client: Client, specs: Sequence[api.ServiceSpec], reporter: R
         reporter.warn_once(f"WARNING: {warning}")
 
 
-def check_update(client: Client, current: api.Service, reporter: Reporter, rollback: bool = False) -> None:
-    """Report what `send_update` with the same arguments would do to data."""
+def check_update(
+    client: Client, current: api.Service, reporter: Reporter, rollback: bool = False, share_data: bool = False
+) -> None:
+    """Report what `send_update` with the same arguments would do to data. A rollback is never refused."""
     spec = current.get("PreviousSpec") if rollback else current["Spec"]
     if spec:
-        check_change(client, {"Services": [spec]}, reporter.warn_once)
+        check_change(client, {"Services": [spec], "ShareData": share_data or rollback}, reporter.warn_once)
 
 
 def send_update(

@@ -17,7 +17,6 @@ class Origin(TypedDict):
 class Deployment(TypedDict, total=False):
     Stack: str
     Safe: bool
-    ShareData: bool
     Origin: Origin
     NamedByFolder: bool
     CheckoutPaths: list[str]
@@ -36,6 +35,7 @@ class Proposal(TypedDict, total=False):
     Restarted: Sequence[str]
     Rebalanced: Sequence[str]
     Deployment: Deployment
+    ShareData: bool
     UpdatedSecret: str
     UpdatedConfig: str
     Volumes: Sequence[ProposedVolumeCommand]

@@ -50,6 +50,7 @@ def read_proposal(view: View, body: object) -> Proposal:
         restarted=[*_service_names(view, fields.texts("Restarted")), *_users_of_new_data(view, fields)],
         rebalanced=_service_names(view, fields.texts("Rebalanced")),
         deployment=_read_deployment(fields.child("Deployment")),
+        shares_data=fields.flag("ShareData"),
         volume_commands=[_read_volume_command(item) for item in fields.children("Volumes")],
         adopted_paths={path: node for path, node in homes.items() if node is not None},
         updated_node=updated_node,
@@ -77,7 +78,6 @@ def _read_deployment(fields: Fields | None) -> Deployment | None:
     return Deployment(
         fields.text("Stack"),
         is_safe=fields.flag("Safe"),
-        shares_data=fields.flag("ShareData"),
         origin=read_origin(fields.child("Origin")),
         is_named_by_folder=fields.flag("NamedByFolder"),
         checkout_paths=fields.texts("CheckoutPaths"),

@@ -106,7 +106,7 @@ async def test_minimum_outlasts_keep_until_it_is_lowered(pyswarm, agents):
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        ("RESTIC_PASSWORD=hunter2", "volume target update --secret NEW_SECRET nas"),
+        ("RESTIC_PASSWORD=hunter2", "volume target update --secret NEW_SECRET --key-added nas"),
         ("RESTIC_PASSWORD=x # hunter2", "would lock its backups"),
         ("AWS_ACCESS_KEY_ID=hunter2", "add a line RESTIC_PASSWORD"),
         ("RESTIC_PASSWORD=x\nSSH_KEY=/root/.ssh/hunter2", "base64 -w0"),

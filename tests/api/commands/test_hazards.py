@@ -19,6 +19,8 @@ services:
 volumes: {data: {}, other: {}}
 """
 RENAMED = SHOP.replace("db:", "pg:").replace("postgres:16", "docker.io/library/postgres:17")
+DATABASE = SHOP.replace(":/data", ":/var/lib/postgresql/data")
+TWO_DATABASES = DATABASE.replace("replicas: 1", "replicas: 2")
 FLAGS = ("--resolve-image=never", "--detach")
 
 
@@ -75,11 +77,44 @@ async def test_share_data_turns_the_refusal_into_a_warning(stack, shop, cluster)
     assert "service shop_db is not in the files" in again.stderr
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "service scale -d shop_db=2",
+        "service update -d --replicas=2 shop_db",
+        "service create -d --no-resolve-image --name=x --replicas=2 --mount=src=shop_data,dst=/data/db mongo",
+        "stack deploy -d --resolve-image=never -c- shop",
+    ],
+)
+async def test_second_replica_of_a_database_needs_share_data(pyswarm, stack, agents, cluster, line):
+    await stack("deploy", DATABASE)
+    await agents.follow_orders()
+    words = line.split()
+    refused = await pyswarm.run(*words, stdin=TWO_DATABASES)
+    assert refused.exit == 1
+    assert "To continue anyway, add --share-data" in refused.stderr
+    assert [service.spec.replicas for service in cluster.services.values()] == [1]
+
+    allowed = await pyswarm(*words[:2], "--share-data", *words[2:], stdin=TWO_DATABASES)
+    assert "WARNING: several replicas of" in allowed.stderr
+    assert 2 in [service.spec.replicas for service in cluster.services.values()]
+
+
+@pytest.mark.parametrize("line", ["service rollback -d shop_db", "stack rollback -d shop"])
+async def test_rollback_to_two_replicas_of_a_database_only_warns(pyswarm, stack, agents, line):
+    for text in (TWO_DATABASES, DATABASE):
+        await stack("deploy", text)
+        await agents.follow_orders()
+    assert "WARNING: several replicas of shop_db" in (await pyswarm(*line.split())).stderr
+
+
 async def test_deployment_warns_of_a_renamed_volume_and_of_the_restart(stack, shop):
     assert (await stack("deploy", SHOP)).stderr == ""
     for verb in ("plan", "deploy"):
         assert (await stack(verb, SHOP.replace("data:/", "other:/"))).stderr.splitlines() == [
-            "WARNING: volume shop_data is no longer mounted by shop_db; its data stays on w1",
+            "WARNING: volume shop_data is no longer mounted by shop_db; its data stays on w1. The service starts with "
+            "the empty volume shop_other. To keep the data, mount the old volume: in a compose file, give the volume "
+            "`name: shop_data`",
             "WARNING: shop_db is down while it restarts, because it has only one task on volume shop_data",
         ]
 
@@ -176,6 +211,7 @@ async def test_folder_of_another_repository_needs_a_name(pyswarm, agents, cluste
         refused = await pyswarm.run("stack", verb, *FLAGS, blog)
         assert refused.exit == 1
         assert "stack docker was deployed from another Git repository" in refused.stderr
+        assert "These files would replace" in refused.stderr
     assert len(list(cluster.store.all(Release))) == 1
 
     assert "WARNING: stack docker was" in (await pyswarm("stack", "deploy", *FLAGS, blog, "docker")).stderr
@@ -228,3 +264,8 @@ async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, c
     again = await pyswarm.run("stack", "deploy", "--detach", *arguments, environment={"CI": "true"})
     assert again.exit == 0
     assert f"WARNING: shop_db mounts {tmp_path}/data from the checkout" in again.stderr
+
+
+async def test_advice_to_share_a_volume_excludes_databases(pyswarm, shop):
+    scaled = await pyswarm("service", "scale", "-d", "shop_db=2")
+    assert "sharing=all (never for a database)" in scaled.stderr

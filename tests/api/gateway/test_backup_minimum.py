@@ -25,6 +25,7 @@ async def test_volume_of_a_team_keeps_a_week_and_only_admins_change_that(gateway
     update = {"Name": "shop_data", "Action": "update", "Body": {"Labels": {BACKUP: "nas keep=1"}}}
     _, text = await call(ana, "POST", "/pyswarm/hazards", {"Volumes": [update]})
     (hazard,) = json.loads(text)
+    assert "the next scheduled backup" in hazard["Message"]
     assert "deletes 3 more snapshots" in hazard["Message"]
     status, _ = await call(ana, "POST", "/pyswarm/backup-targets/nas/update", {"Name": "nas", "MinKeep": "off"})
     assert status == 403

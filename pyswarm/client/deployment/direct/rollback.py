@@ -70,7 +70,7 @@ def roll_back_directly(
     check_record(stack, record)
     restoration = plan_restoration(client, stack, record.specs, with_registry_auth, reporter)
     removed = [service["ID"] for service in restoration.removed]
-    check_change(client, {"Services": restoration.specs, "Removed": removed}, reporter.warn_once)
+    check_change(client, {"Services": restoration.specs, "Removed": removed, "ShareData": True}, reporter.warn_once)
     has_changes = bool(restoration.removed or restoration.specs)
     if not has_changes:
         reporter.info(f"{stack} is in its earlier state already")

@@ -170,3 +170,56 @@ def test_only_a_clearly_different_repository_is_refused(cluster, origin, expecte
     cluster.write(lambda tx: tx.create(Release("r", stack="shop", number=1, state=State.SUCCEEDED, options=options)))
     deployment = Deployment("shop", origin=origin, is_named_by_folder=True)
     assert verdict(judge(cluster, "other-project", deployment=deployment)) == expected
+
+
+def test_top_folder_of_a_repository_is_named_with_its_first_commit(cluster):
+    cluster.deploy(service("db"))
+    options = ReleaseOptions(origin=Origin("0123456789", (), "./"))
+    cluster.write(lambda tx: tx.create(Release("r", stack="shop", number=1, state=State.SUCCEEDED, options=options)))
+    deployment = Deployment("shop", origin=Origin(folder="other/shop"), is_named_by_folder=True)
+    (hazard,) = judge(cluster, "other-project", deployment=deployment)
+    assert "the top folder of a Git repository whose first commit is 0123456 " in hazard.message
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "env", "expected"),
+    [
+        (mount(), "/var/lib/postgresql/", (), "refused"),
+        (mount(), "/var/lib/postgresql/18/docker", (), "refused"),
+        (mount(sharing="all"), "/var/lib/mysql", (), "refused"),
+        (mount(placement="any"), "/data/db", (), "refused"),
+        (FOLDER, "/data/db", (), "refused"),
+        (mount(), "/pg", ("PGDATA=/pg/data",), "refused"),
+        (mount(), "/pg", ("PGDATA=/pg/{{.Task.Slot}}",), "warned"),
+        (mount(), "/uploads", ("PGDATA=/pg",), "warned"),
+        (mount(), "/var/lib/mysql-files", (), "warned"),
+        (mount(read_only=True), "/data/db", (), "silent"),
+        (PER_SLOT, "/data/db", (), "silent"),
+    ],
+)
+def test_second_replica_is_refused_only_on_a_database_s_directory(cluster, source, target, env, expected):
+    spec = service("db", replace(source, target=target), env=env)
+    cluster.deploy(spec)
+    assert verdict(judge(cluster, "second-writer", replace(spec, replicas=2))) == expected
+
+
+@pytest.mark.parametrize(("source", "expected"), [(mount(), "warned"), (NFS, "refused")])
+def test_one_replica_per_node_separates_only_local_databases(cluster, source, expected):
+    spec = service("db", replace(source, target="/data/db"))
+    cluster.deploy(spec)
+    apart = replace(spec, replicas=2, task=replace(spec.task, placement=Placement(max_replicas=1)))
+    assert verdict(judge(cluster, "second-writer", apart)) == expected
+
+
+@pytest.mark.parametrize(("replicas", "expected"), [(2, "silent"), (3, "silent"), (4, "refused")])
+def test_database_that_has_several_replicas_may_keep_them(cluster, replicas, expected):
+    spec = service("db", replace(mount(), target="/data/db"), replicas=3)
+    cluster.deploy(spec)
+    assert verdict(judge(cluster, "second-writer", replace(spec, replicas=replicas))) == expected
+
+
+def test_volume_with_data_is_not_called_empty(cluster):
+    cluster.deploy(service("db"))
+    cluster.deploy(service("other", mount("full")))
+    (hazard,) = judge(cluster, "hidden", service("db", replace(mount("full"), target="/data")))
+    assert "empty" not in hazard.message

@@ -3296,6 +3296,26 @@ Global___DataLeft: _TypeAlias = DataLeft  # noqa: Y015
 class VolumeTransfer(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class PartnerSnapshotsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     TO_NODE_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
@@ -3309,6 +3329,7 @@ class VolumeTransfer(_message.Message):
     ATTEMPT_FIELD_NUMBER: _builtins.int
     DATA_AT_FIELD_NUMBER: _builtins.int
     RESTORED_ID_FIELD_NUMBER: _builtins.int
+    PARTNER_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     to_node: _builtins.str
     step: _builtins.int
@@ -3322,6 +3343,8 @@ class VolumeTransfer(_message.Message):
     attempt: _builtins.int
     data_at: _builtins.int
     restored_id: _builtins.str
+    @_builtins.property
+    def partner_snapshots(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -3338,10 +3361,11 @@ class VolumeTransfer(_message.Message):
         attempt: _builtins.int = ...,
         data_at: _builtins.int = ...,
         restored_id: _builtins.str = ...,
+        partner_snapshots: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "partner_snapshots", b"partner_snapshots", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3640,6 +3664,26 @@ Global___VolumeCopy: _TypeAlias = VolumeCopy  # noqa: Y015
 class VolumeJobStatus(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class PartnerSnapshotsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     IS_READY_FIELD_NUMBER: _builtins.int
     IS_DONE_FIELD_NUMBER: _builtins.int
@@ -3650,6 +3694,7 @@ class VolumeJobStatus(_message.Message):
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     IS_REMOTE_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
+    PARTNER_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     is_ready: _builtins.bool
     is_done: _builtins.bool
@@ -3661,6 +3706,8 @@ class VolumeJobStatus(_message.Message):
     pause: _builtins.int
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSnapshot]: ...
+    @_builtins.property
+    def partner_snapshots(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -3674,10 +3721,11 @@ class VolumeJobStatus(_message.Message):
         snapshots: _abc.Iterable[Global___BackupSnapshot] | None = ...,
         is_remote: _builtins.bool = ...,
         pause: _builtins.int = ...,
+        partner_snapshots: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied", b"copied", "data_at", b"data_at", "error", b"error", "id", b"id", "is_done", b"is_done", "is_ready", b"is_ready", "is_remote", b"is_remote", "pause", b"pause", "snapshots", b"snapshots", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied", b"copied", "data_at", b"data_at", "error", b"error", "id", b"id", "is_done", b"is_done", "is_ready", b"is_ready", "is_remote", b"is_remote", "partner_snapshots", b"partner_snapshots", "pause", b"pause", "snapshots", b"snapshots", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -94,6 +94,8 @@ class VolumeTransfer:
     """The time of the restored data, once it has been copied."""
     restored_id: str = ""
     """The id of the restored snapshot, once it has been copied."""
+    partner_snapshots: Mapping[str, str] = field(default_factory=dict)
+    """The ids of the other snapshots of its pause, by their volumes' names. An id is empty if it was not found."""
 
     @property
     def is_active(self) -> bool:
@@ -361,6 +363,8 @@ class VolumeJobStatus:
     """For CHECK_BACKUP: the repository is on another machine, judging by its URL and its filesystem."""
     pause: int = 0
     """For BACKUP and SEND_STANDBY: how long (ns) the containers were paused or stopped, also after a failure."""
+    partner_snapshots: Mapping[str, str] = field(default_factory=dict)
+    """For RESTORE: see `VolumeTransfer.partner_snapshots`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Severity, S
 from manager.queries.releases import (
     changed_services,
     expiry_of,
+    first_failed_attempt,
     pending_backups,
     releases_of,
     restore_commands,
@@ -19,7 +20,7 @@ from manager.state.store import View
 def of_releases(view: View, now: int) -> Iterator[Finding]:
     for stack in sorted({release.stack for release in view.all(Release)}):
         release, services = releases_of(view, stack)[0], services_of(view, stack)
-        if services and (found := _outcome(release, now)):
+        if services and (found := _outcome(view, release, now)):
             yield Finding(
                 Code.RELEASE,
                 *found,
@@ -46,7 +47,7 @@ def of_expiries(view: View, now: int) -> Iterator[Finding]:
             )
 
 
-def _outcome(release: Release, now: int) -> tuple[Severity, str] | None:
+def _outcome(view: View, release: Release, now: int) -> tuple[Severity, str] | None:
     name, cause = f"release {release.number}", release.cause
     if release.state in ACTIVE:
         changed = ", ".join(member.name for member in changed_services(release))
@@ -62,4 +63,7 @@ def _outcome(release: Release, now: int) -> tuple[Severity, str] | None:
     message = ": ".join(filter(None, (ending, cause.service, cause.message)))
     if commands := restore_commands(release):
         message += f"; `{' && '.join(commands)}` restores the data from before it"
+    if first := first_failed_attempt(view, release):
+        earlier = " && ".join(restore_commands(first))
+        message += f"; `{earlier}` restores the data from before release {first.number}, which did not succeed either"
     return Severity.WARNING if needs_attention else Severity.NOTE, message

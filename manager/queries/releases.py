@@ -87,6 +87,17 @@ def restore_commands(release: Release) -> list[str]:
     return commands
 
 
+def first_failed_attempt(view: View, release: Release) -> Release | None:
+    """Return the first release with backups between the last success and this release, if this one has failed too.
+
+    Its migration may have damaged the data that later releases have backed up.
+    """
+    if release.cause is None:
+        return None
+    attempts = [item for item in releases_of(view, release.stack) if release.previous < item.number < release.number]
+    return next((item for item in reversed(attempts) if restore_commands(item)), None)
+
+
 def changes_specs(release: Release) -> bool:
     return any(member.action != Action.RUN for member in changed_services(release))
 

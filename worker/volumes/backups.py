@@ -1,6 +1,7 @@
 """The jobs BACKUP and RESTORE."""
 
 import asyncio
+import json
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
@@ -35,6 +36,8 @@ _JOB_FILE = "restore-job"
 """The file in the copy INCOMING with the id of the job that has filled it."""
 _SNAPSHOT_FILE = "restore-snapshot"
 """The file in the copy INCOMING with the id of the restored snapshot."""
+_PARTNERS_FILE = "restore-partners"
+"""The file in the copy INCOMING with `VolumeJobStatus.partner_snapshots` as JSON."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +182,9 @@ class Backups:
         at = await self._storage.copy_time(job.name, INCOMING)
         id_file = folder / _SNAPSHOT_FILE
         restored = (BackupSnapshot(id_file.read_text(), at, size),) if id_file.exists() else ()
-        return VolumeJobStatus(copied=size, total=size, data_at=at, snapshots=restored)
+        partners_file = folder / _PARTNERS_FILE
+        partners = json.loads(partners_file.read_text()) if partners_file.exists() else {}
+        return VolumeJobStatus(copied=size, total=size, data_at=at, snapshots=restored, partner_snapshots=partners)
 
     async def _fill(self, job: VolumeJob, report: Report) -> Path:
         await self._storage.delete_copy(job.name, INCOMING)
@@ -237,7 +242,18 @@ class Backups:
         (restored / top[0]).rename(folder / "data")
         restored.rmdir()
         (folder / _SNAPSHOT_FILE).write_text(snapshot.id)
+        (folder / _PARTNERS_FILE).write_text(json.dumps(await self._partner_snapshots(job, snapshot)))
         return snapshot.at
+
+    async def _partner_snapshots(self, job: VolumeJob, snapshot: BackupSnapshot) -> dict[str, str]:
+        """Return `VolumeJobStatus.partner_snapshots`. They are only advice, so errors do not fail the restore."""
+        ids = dict.fromkeys(filter(volumes.is_name, snapshot.partners), "")
+        for name in ids:
+            with suppress(VolumeError):
+                async with self._limits_of(job).reads:
+                    found = await self._snapshots_of_partner(job, name)
+                ids[name] = next((item.id for item in found if item.at == snapshot.at), "")
+        return ids
 
     async def _from_standby(self, job: VolumeJob, folder: Path, report: Report) -> int:
         """Create `folder/data`, which shares no file with the standby copy. Return the data's time."""

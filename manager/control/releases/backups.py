@@ -25,18 +25,19 @@ from core.model import (
     VolumeCommand,
 )
 from core.settings.releases import Action
-from core.settings.volumes import BACKUP_ON_MIGRATION, BackupMode, settings_of
-from manager.queries.bindings import present, tasks_using
+from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE, BACKUP_ON_MIGRATION, BackupMode, settings_of
+from manager.queries.bindings import present, tasks_using, used_together, users_of
 from manager.queries.mounts import Mounted, mounted_by
-from manager.queries.releases import count_of
+from manager.queries.releases import count_of, unpacked
 from manager.queries.tasks import is_live
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
-from manager.storage.volumes import commands, transfers
+from manager.storage.volumes import commands, runs, transfers
 from manager.teams import policy
 
 RESTART_LIMIT = 300 * SECOND
 """How long (ns) a release waits for the tasks that its backup has stopped. It may be meant to fix these tasks."""
+_PLAN_LABELS = (BACKUP, BACKUP_MODE, BACKUP_BEFORE)
 
 
 class BackupFailed(FailedPrecondition):
@@ -58,11 +59,16 @@ def planned_backups(
     """Return the backups of a release that changes these services. `specs` has all services of the stack."""
     if level_of(view) < LEVEL_0_5 or not any(map(_is_migration, changed)):
         return ()
+    labels = _labels_by_volume(specs)
+    return tuple(ReleaseBackup(name) for name in sorted(labels) if _needs_backup(view, name, labels[name]))
+
+
+def _labels_by_volume(specs: Iterable[ServiceSpec]) -> dict[str, dict[str, str]]:
     labels: dict[str, dict[str, str]] = {}
     for spec in specs:
         for mounted in _volumes_of(spec):
             labels.setdefault(mounted.name, {}).update(mounted.labels)
-    return tuple(ReleaseBackup(name) for name in sorted(labels) if _needs_backup(view, name, labels[name]))
+    return labels
 
 
 def _is_migration(member: ReleasedService) -> bool:
@@ -93,7 +99,33 @@ def advance_backups(tx: Transaction, release: Release, ids: IdSource, now: int) 
         if all(backup.snapshot for backup in results):
             tx.change(release, backups=results)
     elif not any(_is_briefly_unavailable(tx, backup.volume) for backup in release.backups):
+        _apply_new_plans(tx, release, now)
         tx.change(release, backups=_request(tx, release.backups, ids, now))
+
+
+def _apply_new_plans(tx: Transaction, release: Release, now: int) -> None:
+    """Give the release's backup settings to those of its volumes and their partners that get none from a service.
+
+    The controller of volumes returns to the services' labels when the release no longer waits for the backups.
+    """
+    labels = _labels_by_volume(unpacked(release.specs).wanted.values())
+    for backup in release.backups:
+        if (first := tx.named(Volume, backup.volume)) is not None:
+            for volume in used_together(tx, first, lambda other: other.has_data):
+                _apply_new_plan(tx, volume, labels.get(volume.spec.name, {}), now)
+
+
+def _apply_new_plan(tx: Transaction, volume: Volume, labels: Mapping[str, str], now: int) -> None:
+    is_used = bool(users_of(tx, volume.spec.name))
+    if is_used and settings_of(volume.labels).backup is not None:
+        return
+    kept = {key: value for key, value in volume.mount_labels.items() if key not in _PLAN_LABELS}
+    new = {key: value for key, value in labels.items() if key in _PLAN_LABELS}
+    if not is_used:
+        new.pop(BACKUP_BEFORE, None)  # no task could run the command
+    planned = replace(volume, mount_labels=kept | new)
+    if settings_of(planned.labels).backup is not None:
+        tx.update(runs.with_plan(planned, now))
 
 
 def is_backing_up(view: View, release: Release) -> bool:

@@ -9,6 +9,7 @@ from core.model import (
     Cluster,
     LocalState,
     Node,
+    Release,
     Service,
     Task,
     TaskState,
@@ -31,6 +32,7 @@ from manager.queries.bindings import (
 )
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of, node_changed
+from manager.queries.releases import pending_backups, services_of
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import is_live, neighbours, spec_changed, successor, want
 from manager.state.store import Event, EventKind, Transaction, View
@@ -101,11 +103,22 @@ class VolumeKeeper:
         elif isinstance(item, Service):
             if spec_changed(event) and can_bind(tx, item):
                 self._services.add(item.id)
+        elif isinstance(item, Release):
+            self._release_changed(tx, item)
         elif isinstance(item, Node):
             if node_changed(event) or (isinstance(old, Node) and old.volumes is not item.volumes):
                 self._volumes.extend(volume.id for volume in volumes_of_node(tx, item.id))
         elif isinstance(item, Cluster) and isinstance(old, Cluster) and _defaults(old) != _defaults(item):
             self._check_all(tx)
+
+    def _release_changed(self, view: View, release: Release) -> None:
+        """Check the labels of the volumes, because a release may have given them its own backup settings."""
+        if not release.backups:
+            return
+        services = list(services_of(view, release.stack).values())
+        for backup in release.backups:
+            services += users_of(view, backup.volume)
+        self._services.extend(service.id for service in services if can_bind(view, service))
 
     def _task_changed(self, tx: Transaction, task: Task, old: Task | None, now: int) -> None:
         for claim in task.volumes:
@@ -132,7 +145,9 @@ class VolumeKeeper:
             for mounted in mounted_by(service, slot):
                 volume = tx.named(Volume, mounted.name)
                 labels = homes.mount_labels(tx, mounted.name) if volume is not None else None
-                if volume is not None and labels is not None and labels != volume.mount_labels:
+                if volume is None or labels is None or labels == volume.mount_labels:
+                    continue
+                if not _release_waits_for(tx, volume):
                     tx.update(replace(volume, mount_labels=labels))
         self._tasks.extend(task.id for task in tx.tasks_of_service(service_id) if is_live(task))
 
@@ -220,6 +235,11 @@ class VolumeKeeper:
         service = tx.service(task.service_id)
         if service is not None and task.main is None and is_live(task) and not any(map(is_live, neighbours(tx, task))):
             tx.create(successor(service, task, self._ids, now))
+
+
+def _release_waits_for(view: View, volume: Volume) -> bool:
+    """Return whether a release waits for the volume's backup, which other labels could cancel."""
+    return any(volume.spec.name in pending_backups(release) for release in view.all(Release))
 
 
 def _defaults(cluster: Cluster) -> tuple[int, str]:

@@ -87,7 +87,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     plan, runs = settings_of(volume.labels).backup, volume.backup
     if plan is None or not volume.has_data or volume.removed:
         return replace(volume, backup=_disabled(runs)), None
-    volume = _with_plan(volume, now)
+    volume = with_plan(volume, now)
     runs = volume.backup
     if runs.run_id:
         status = backup_status(view, volume)
@@ -108,7 +108,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     return replace(volume, backup=runs), due
 
 
-def _with_plan(volume: Volume, now: int) -> Volume:
+def with_plan(volume: Volume, now: int) -> Volume:
     """Return the volume with the target and the schedule of its backup plan, which must exist."""
     plan = settings_of(volume.labels).backup
     assert plan is not None
@@ -123,7 +123,7 @@ def store(tx: Transaction, old: Volume, volume: Volume, now: int) -> None:
     backup, standby = volume.backup, volume.standby
     if backup.run_id not in ("", old.backup.run_id):
         for other in _named(tx, backup.partners):
-            planned = _with_plan(other, now)
+            planned = with_plan(other, now)
             tx.update(replace(planned, backup=_joined(planned, volume, _BACKUP)))
     if standby.run_id not in ("", old.standby.run_id):
         for other in _named(tx, standby.partners):

@@ -262,7 +262,7 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
 
 def _with_result(restore: VolumeTransfer, result: VolumeJobStatus) -> VolumeTransfer:
     restored_id = result.snapshots[0].id if result.snapshots else ""
-    return replace(restore, data_at=result.data_at, restored_id=restored_id)
+    return replace(restore, data_at=result.data_at, restored_id=restored_id, partner_snapshots=result.partner_snapshots)
 
 
 def fail(tx: Transaction, transfer: VolumeTransfer, error: str, now: int) -> None:

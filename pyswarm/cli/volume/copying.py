@@ -1,12 +1,13 @@
 """`volume move`, `backup` and `restore`."""
 
 import time
+from collections.abc import Iterator
 from functools import partial
 
 import click
 
 from core.levels import LEVEL_0_5
-from core.model.volumes import STANDBY
+from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import BackupState
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
@@ -23,7 +24,7 @@ from pyswarm.cli.volume.calls import (
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client
-from pyswarm.client.formatting import ago
+from pyswarm.client.formatting import ago, seconds_of
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import pause_of, restored_data, set_aside
 from pyswarm.common import api
@@ -80,6 +81,8 @@ def backup(client: Client, name: str, detach: bool) -> None:
     volume = read_volume(client, name)
     state = volume["Backup"].get("Check", {}).get("State", "")
     result = _BACKUP_RESULTS.get(state, "is backed up")
+    if own := _own_snapshots(volume):
+        print_text(f"Snapshot: {own[-1]['ID']}")
     print_text(f"{name} {result}. `pyswarm volume backups {name}` lists the snapshots.")
     if pause := pause_of(volume["Backup"]):
         print_text(f"Its containers were paused for {pause}.")
@@ -133,6 +136,8 @@ def restore(
     detach: bool,
 ) -> None:
     before = None if new_name else find_volume(client, name)
+    if before is not None and snapshot.lower() in ("", LATEST):
+        _warn_of_earlier_volume(before, target)
     fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off}
     if alone and client.feature_level() >= LEVEL_0_5:  # earlier versions always restore one volume
         fields["Alone"] = True
@@ -153,7 +158,8 @@ def restore(
         for each in names:
             _dismiss_failure(client, {**started, "Name": each})
         raise
-    when = restored_data(read_volume(client, started["Name"]).get("Transfer", started["Transfer"]), time.time())
+    transfer = read_volume(client, started["Name"]).get("Transfer", started["Transfer"])
+    when = restored_data(transfer, time.time())
     result = f"Restored {restored} on {destination}{when}."
     if new_name:
         print_text(result)
@@ -165,11 +171,53 @@ def restore(
     print_text(result)
     if before is not None and before["Hostname"]:
         print_text(set_aside(before))
+    if not alone:
+        print_warnings(_missing_partners(client, name, transfer, target or _target_of(started)))
+
+
+def _own_snapshots(volume: api.Volume) -> list[api.Snapshot]:
+    return [snapshot for snapshot in volume["Snapshots"] if not snapshot.get("Foreign")]
+
+
+def _target_of(volume: api.Volume) -> str:
+    return volume["Backup"]["Target"] if "Backup" in volume else ""
+
+
+def _warn_of_earlier_volume(volume: api.Volume, target: str) -> None:
+    """Warn if the user may want the data of a removed volume, which a restore without --from does not take."""
+    if not _own_snapshots(volume) or target.lower() not in ("", _target_of(volume).lower()):
+        return
+    created = seconds_of(volume["CreatedAt"])
+    earlier = [item for item in volume["Snapshots"] if item.get("Foreign") and seconds_of(item["At"]) < created]
+    if not earlier:
+        return
+    name, newest = volume["Name"], earlier[-1]
+    age = ago(newest["At"], time.time()).lower()
+    warning = (
+        f"this restores a backup of the present volume {name}. Snapshot {newest['ID']}, made {age}, is the newest "
+        "from before its creation, and belongs to a removed volume or to another cluster. To restore that data, run "
+        f"`pyswarm volume restore {name} --from {newest['ID']}`"
+    )
+    print_warnings([warning])
+
+
+def _missing_partners(client: Client, name: str, transfer: api.Transfer, target: str) -> Iterator[str]:
+    """Yield a warning for each volume of the restored snapshot's pause that has not been restored to the same time."""
+    for partner, snapshot in transfer.get("PartnerSnapshots", {}).items():
+        volume = find_volume(client, partner)
+        last = volume.get("Transfer") if volume else None
+        if last and last["Step"] == "done" and last.get("DataAt") == transfer.get("DataAt"):
+            continue
+        problem = f"{name} was backed up together with {partner}, which is not restored. A database needs both"
+        if snapshot:
+            flags = f"--target {target} --from {snapshot} --to {transfer['Hostname']} --alone"
+            yield f"{problem}: run `pyswarm volume restore {partner} {flags}`"
+        else:
+            yield f"{problem}, but its snapshot of that time was not found on {target}: choose another with --from"
 
 
 def _print_newest_backup(volume: api.Volume) -> None:
-    own = [snapshot for snapshot in volume["Snapshots"] if not snapshot.get("Foreign")]
-    if own:
+    if own := _own_snapshots(volume):
         age = ago(own[-1]["At"], time.time()).lower()
         print_text(f"Its newest known backup is snapshot {own[-1]['ID']}, made {age}.")
 

@@ -117,6 +117,9 @@ def ending(release: api.Release) -> Iterator[str]:
     if commands := release.get("RestoreCommands"):
         yield "If the migration has damaged the data, restore its backup. This also undoes all later writes:"
         yield from (f"    {command}" for command in commands)
+    if first := release.get("FirstFailure"):
+        yield f"Release {first['Number']} may have damaged the data already. To undo it and all later writes, run:"
+        yield from (f"    {command}" for command in first["RestoreCommands"])
     if release["State"] == State.REVERTED:
         verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
         serving = f": release {release['Previous']} serves" if release.get("Previous") else ""

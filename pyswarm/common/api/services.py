@@ -238,6 +238,9 @@ class ReleaseBackup(TypedDict):
     Snapshot: NotRequired[str]
 
 
+FirstFailure = TypedDict("FirstFailure", {"Number": int, "RestoreCommands": list[str]})
+
+
 class Release(TypedDict):
     """A release. That of a dry run is not stored, and lacks the keys of `Meta`."""
 
@@ -264,6 +267,8 @@ class Release(TypedDict):
     RevertCause: NotRequired[ReleaseCause]
     Services: list[ReleasedService]
     Backups: NotRequired[list[ReleaseBackup]]
+    FirstFailure: NotRequired[FirstFailure]
+    """The first release with backups since the last success, if that is an earlier one."""
     RestoreCommands: NotRequired[list[str]]
     Restorable: NotRequired[bool]
     Differs: NotRequired[list[str]]

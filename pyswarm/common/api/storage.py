@@ -17,6 +17,8 @@ class Transfer(TypedDict):
     StartedAt: NotRequired[str]
     DataAt: NotRequired[str]
     Snapshot: NotRequired[str]
+    PartnerSnapshots: NotRequired[dict[str, str]]
+    """The ids of the other snapshots of the same pause, by volume. An id is empty if it was not found."""
     Installing: bool
     Partners: NotRequired[list[str]]
     """The other volumes of a transfer in progress."""

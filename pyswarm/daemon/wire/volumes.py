@@ -135,7 +135,7 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.
         "Copied": progress.copied,
         "Total": progress.total,
         **omit_zero(StartedAt=optional_time(transfer.started_at), DataAt=optional_time(transfer.data_at)),
-        **omit_zero(Snapshot=transfer.restored_id),
+        **omit_zero(Snapshot=transfer.restored_id, PartnerSnapshots=sorted_by_key(transfer.partner_snapshots)),
         "Installing": is_installing,
         **omit_zero(Partners=sorted(item.spec.name for item in members if item.id != volume.id)),
         "Error": transfers.install_error(view, volume) if is_installing else transfer.error,

@@ -8,8 +8,9 @@ from dataclasses import replace
 
 import pytest
 
+from core.clock import SECOND
 from core.errors import Unavailable
-from core.model import CopyKind, LocalVolume, NodeState, Volume, VolumeCopy
+from core.model import BackupSnapshot, CopyKind, LocalVolume, NodeState, Volume, VolumeCopy
 from core.settings.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -442,6 +443,7 @@ async def test_volumes_of_one_task_are_backed_up_and_restored_with_one_command(p
 
     await pyswarm("volume", "update", "wal", "--backup", "nas every=1h")
     backup = await nodes.run("volume backup shop_data", pause=40_000_000)
+    assert "Snapshot: 4f2a9c1e" in backup.lines
     assert "were paused for 0.04 s, shared with wal." in backup.stdout
     assert (
         "Last pause:\t0.04 s, shared with shop_data" in (await pyswarm("volume", "inspect", "--pretty", "wal")).stdout
@@ -453,3 +455,25 @@ async def test_volumes_of_one_task_are_backed_up_and_restored_with_one_command(p
     alone = await nodes.run("volume restore shop_data --alone")
     assert "Restored shop_data on w1" in alone.stdout
     assert "wal keeps its present data" in alone.stderr
+
+
+async def test_restore_of_a_removed_volume_names_its_partners_until_they_are_restored(pyswarm, nodes):
+    await add_backups(pyswarm)
+    first = await nodes.run(
+        "volume restore db --target nas --to w2", data_at=START, partner_snapshots={"wal": "abcd", "gone": ""}
+    )
+    assert "`pyswarm volume restore wal --target nas --from abcd --to w2 --alone`" in first.stderr
+    assert re.search("together with gone, .* not found on nas", first.stderr)
+    second = await nodes.run("volume restore wal --target nas --to w2", data_at=START, partner_snapshots={"db": "ef01"})
+    assert (second.exit, second.stderr) == (0, "")
+
+
+async def test_restore_without_a_snapshot_names_the_newest_of_a_removed_volume(pyswarm, nodes):
+    await add_backups(pyswarm)
+    await nodes.follow_orders(2)
+    own, created = nodes.volume.newest_snapshot, nodes.volume.meta.created_at
+    removed = [BackupSnapshot(f"bbbb000{age}", created - age * SECOND, tag="removed-1") for age in (2, 1)]
+    later = BackupSnapshot("cccc0000", own.at + SECOND, tag="staging-1")
+    await nodes.run("volume backup shop_data", snapshots=(*removed, own, later))
+    assert "`pyswarm volume restore shop_data --from bbbb0001`" in (await nodes.run("volume restore shop_data")).stderr
+    assert "bbbb0001" not in (await nodes.run(f"volume restore shop_data --from {own.id}")).stderr

@@ -137,6 +137,19 @@ async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_fa
     assert f"    {restore}\n" in failed.stderr
     assert restore in (await shop.pyswarm("stack", "releases", "shop")).stderr
     assert restore in (await shop.pyswarm.run("explain")).stdout
+    assert "damaged the data already" not in failed.stderr
+
+    await shop.end_migration("task: non-zero exit (1)")  # the retry would wait for this last attempt
+    deploying = await start()
+    of_damaged_data = replace(shop.cluster.store.named(Volume, "data").newest_snapshot, id="bad00000")
+    await agents.follow_orders(2, snapshots=(of_damaged_data,))
+    for _ in range(3):
+        await shop.end_migration("task: non-zero exit (1)")
+    retried = await deploying
+    assert "Release 3 may have damaged the data already" in retried.stderr
+    for text in (retried.stderr, (await shop.pyswarm.run("explain")).stdout):
+        assert restore in text
+        assert "--from bad00000" in text
 
 
 async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Shop):

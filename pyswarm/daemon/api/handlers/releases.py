@@ -16,8 +16,10 @@ from manager.diagnosis import Finding, in_order, of_task
 from manager.queries.releases import (
     changed_services,
     differing_services,
+    first_failed_attempt,
     releases_of,
     restorable,
+    restore_commands,
     services_of,
     unpacked,
 )
@@ -158,7 +160,10 @@ def _shown(
     view: View, release: Release, details: Mapping[str, api.ReleaseProgress], with_specs: bool = False
 ) -> api.Release:
     is_restorable = any(item.id == release.id for item in restorable(view, releases_of(view, release.stack)))
-    return {**show_release(release, details, with_specs), **omit_zero(Restorable=is_restorable)}
+    shown: api.Release = {**show_release(release, details, with_specs), **omit_zero(Restorable=is_restorable)}
+    if first := first_failed_attempt(view, release):
+        shown["FirstFailure"] = {"Number": first.number, "RestoreCommands": restore_commands(first)}
+    return shown
 
 
 def _findings(view: View, release: Release, name: str, verdict: Verdict, now: int) -> list[Finding]:

@@ -185,3 +185,38 @@ def test_volumes_of_one_task_share_the_backup_and_the_restore(is_labelled):
     assert stack.version() == 1
     stack.end_backup("log")
     assert (stack.version(), len(restore_commands(release_of(stack, 2)))) == (2, 1)
+
+
+def test_plan_counts_in_the_release_that_adds_it_also_under_a_new_leader():
+    stack = Stack(mount(), mount("log"))
+    stack.mounts = [data(), mount("log", backup=YEARLY)]
+    stack.send(2)
+    stack.change_leader()
+    stack.wait(1)
+    assert (stack.version(), stack.volume().backup.partners, stack.volume().backup.is_manual) == (1, ("log",), True)
+    stack.end_backup("data")
+    stack.end_backup("log")
+    assert (stack.version(), stack.volume().spec.labels) == (2, {})
+    assert stack.volume().labels == data().volume.labels
+
+
+def test_plan_of_a_failed_release_does_not_stay():
+    stack = Stack(mount())
+    stack.mounts = [data()]
+    stack.send(2)
+    stack.respond(BACKUP, is_done=True, error="the target is full")
+    stack.wait(1)
+    assert (stack.version(), stack.volume().labels) == (1, {})
+
+
+def test_restored_volume_without_a_service_is_backed_up_with_the_new_plan():
+    stack = Stack(mount())
+    stack.command(VolumeAction.RESTORE, "lost", target="offsite")
+    stack.respond(VolumeJobKind.RESTORE)
+    stack.follow()
+    stack.mounts = [data("lost", backup_before="dump")]
+    stack.send(2)
+    ((_, job),) = stack.jobs(BACKUP)
+    assert list(job.labels.values()) == [YEARLY]
+    stack.end_backup("lost")
+    assert stack.version() == 2

@@ -168,7 +168,7 @@ def explain() -> None:
     say("the cluster is up. To explore it:")
     suggest("dev exec m1 pyswarm status")
     suggest("dev exec m1 pyswarm service scale web=5")
-    suggest("dev poweroff w1")
+    suggest("dev poweroff w1 && sleep 10")
     suggest("dev exec m2 pyswarm service ps web")
     say("to take it down:")
     suggest("dev down")

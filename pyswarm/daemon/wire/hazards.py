@@ -34,11 +34,31 @@ from pyswarm.daemon.wire.service import read_service_spec
 from pyswarm.daemon.wire.volumes import read_command, read_target_spec
 
 T = TypeVar("T", bound=StoreObject)
+_CHANGES = (
+    "Services",
+    "Removed",
+    "Restarted",
+    "Rebalanced",
+    "UpdatedSecret",
+    "UpdatedConfig",
+    "Volumes",
+    "AdoptedPaths",
+    "UpdatedNode",
+    "RemovedNode",
+    "VolumePlacement",
+    "ClusterBackup",
+    "BackupTarget",
+    "RemovedTarget",
+)
+"""A proposal has at least one of these keys."""
 _ACTIONS = {action.name.lower(): action for action in VolumeAction}
 
 
 def read_proposal(view: View, body: object) -> Proposal:
+    """Return the change in a request. Raise InvalidArgument if there is none, so that a typo does not pass as safe."""
     fields = Fields(body)
+    if all(fields.value(key) is None for key in _CHANGES):
+        raise InvalidArgument("the request describes no change: give a key such as Services, Removed or Volumes")
     updated_node = _find(view, Node, fields.text("UpdatedNode"))
     if updated_node is not None:
         updated_node = replace(updated_node, spec=read_node_spec(fields.value("NodeSpec")))

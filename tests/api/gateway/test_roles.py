@@ -40,7 +40,7 @@ ADMINS_ONLY = re.compile(
     r"\S+ /swarm/.*|(POST|DELETE) /nodes.*"
     r"|\S+ /pyswarm/(nodes|backup|restore|recovery|notifiers|users|builds|audit)(/.*)?"
     r"|(POST|DELETE) /pyswarm/(teams|gateway|backup-targets|router|paths|certificates/\{ref\})(/.*)?"
-    r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /containers/json"
+    r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /containers/json|GET /pyswarm/hazards/leave"
 )
 
 

@@ -18,7 +18,7 @@ from tests.support.fakes.fake_node import FakeNode
 BASE = "http://docker/v1.44"
 SPEC = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
 UNTESTED = {"/_ping", "/version", "/info", "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/unlock", "/networks"}
-UNTESTED |= {"/networks/{ref}/connect", "/networks/{ref}/disconnect", "/networks/prune"}
+UNTESTED |= {"/networks/{ref}/connect", "/networks/{ref}/disconnect", "/networks/prune", "/pyswarm/hazards/leave"}
 UNTESTED |= {
     "/networks/{ref}",
     "/networks/create",

@@ -14,6 +14,7 @@ def test_output_is_complete_if_input_is_left_unread() -> None:
         cluster.form(*SLOW_HEARTBEAT, hosts=cluster.hosts[:1])
         enable_gateway(cluster)
         cluster.host("m1").run("pyswarm", "stack", "deploy", "--resolve-image=never", "-c", "-", "shop", input=STACK)
+        cluster.wait_running("shop_web", 1)
         laptop = Laptop(cluster, "w1", "ops", "admin")
         for command in [("exec", "-i"), ("stack", "run")] * 10:
             words, data = (*command, "shop_web", "head", "-c", "3000000"), bytes(200_000_000)

@@ -57,7 +57,7 @@ _ACTIONS = {action.name.lower(): action for action in VolumeAction}
 def read_proposal(view: View, body: object) -> Proposal:
     """Return the change in a request. Raise InvalidArgument if there is none, so that a typo does not pass as safe."""
     fields = Fields(body)
-    if all(fields.value(key) is None for key in _CHANGES):
+    if not any(map(fields.has, _CHANGES)):
         raise InvalidArgument("the request describes no change: give a key such as Services, Removed or Volumes")
     updated_node = _find(view, Node, fields.text("UpdatedNode"))
     if updated_node is not None:

@@ -48,6 +48,7 @@ ONLY_PYSWARM = {
     "--log-limit",
     "--backup",
     "--backup-check",
+    "--share-data",
 }
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}

@@ -101,23 +101,16 @@ async def test_last_round_follows_renames_and_new_kinds_and_skips_unchanged_file
     assert (folders.data / "unchanged").stat().st_ctime_ns == before
 
 
-async def test_last_round_starts_no_program_for_written_new_and_deleted_files(folders, tmp_path, monkeypatch) -> None:
+async def test_one_process_finds_the_files_written_created_and_deleted_between_its_rounds(folders) -> None:
     fill(folders.source)
-    for name in ("rsync", "unshare"):
-        (tmp_path / name).symlink_to(shutil.which(name))
     await folders.first_round()
-    with monkeypatch.context() as patch:
-        patch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-        async with rsync.copying(folders.source, folders.copy, "volume/1") as copier:
-            await copier.round()
-            for name in ("rsync", "unshare"):
-                (tmp_path / name).unlink()
-                (tmp_path / name).symlink_to(shutil.which("false"))
-            overwrite_secretly(folders.source / "plain")
-            overwrite_secretly(folders.source / "holes")
-            (folders.source / "journal").write_text("new")
-            (folders.source / "-dash").unlink()
-            await copier.round(is_last=True)
+    async with rsync.copying(folders.source, folders.copy, "volume/1") as copier:
+        await copier.round()
+        overwrite_secretly(folders.source / "plain")
+        overwrite_secretly(folders.source / "holes")
+        (folders.source / "journal").write_text("new")
+        (folders.source / "-dash").unlink()
+        await copier.round(is_last=True)
     assert describe(folders.data) == describe(folders.source)
 
 

@@ -22,7 +22,7 @@ class Hazard(NamedTuple):
 
 @dataclass(frozen=True)
 class Deployment:
-    """What only the client knows about the deployment of a stack."""
+    """The options and the origin of a stack's deployment, as sent by the client."""
 
     stack: str
     is_safe: bool = False

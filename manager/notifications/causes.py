@@ -51,7 +51,7 @@ class Problems(NamedTuple):
 
 
 class _Cause(NamedTuple):
-    """What one message is about."""
+    """The cause under which findings are grouped into one message."""
 
     owner: Subject
     topic: Code | None = None

@@ -40,7 +40,7 @@ _SpecsByService = Mapping[str, Sequence[ServiceSpec]]
 
 @dataclass(frozen=True, slots=True)
 class _Usage:
-    """What the tasks of one or more services count against a quota."""
+    """The tasks, CPUs and memory that count against a quota."""
 
     tasks: int = 0
     nano_cpus: int = 0

@@ -18,7 +18,7 @@ LOGS = "the logs of "
 
 
 class Unit(Enum):
-    """What a disk can run out of."""
+    """The unit of a disk's capacity."""
 
     BYTES = auto()
     INODES = auto()

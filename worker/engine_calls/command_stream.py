@@ -35,7 +35,7 @@ log = logger("node.exec")
 
 
 class _Description(NamedTuple):
-    """What the engine says about a command, or about the first process of a container."""
+    """The engine's description of a command, or of the first process of a container."""
 
     container_id: str
     pid: int

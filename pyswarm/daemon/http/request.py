@@ -24,7 +24,7 @@ MAX_BODY = 3 << 19
 
 
 class Scope(NamedTuple):
-    """What a request may use. Handlers get the node and the engine only from here, so none can skip the checks."""
+    """The node and the engine for a request. Handlers get them only from here, so none can skip the checks."""
 
     node: NodeApi
     engine: LocalEngine | None

@@ -25,7 +25,7 @@ def data(name="data", **settings):
 
 
 class Stack(VolumeCluster):
-    """Return a stack whose first release has succeeded."""
+    """A stack whose first release has succeeded."""
 
     def __init__(self, *mounts, replicas=1):
         super().__init__()

@@ -17,7 +17,8 @@ LEVEL_0_4 = 6
 """Version 0.4.0 adds releases, readiness, one-off jobs, teams, the gateway, the audit trail, notifications, `status`,
 `recover`, checks of backups, log limits, and the routes' `https`, `idempotent`, `password` and access log."""
 LEVEL_0_5 = 7
-"""Version 0.5.0 adds safeguards for volumes and their backups, and the detection of cloned nodes."""
+"""Version 0.5.0 adds safeguards for volumes and their backups, the detection of cloned nodes, releases that keep
+the old version during their watch, and the routes' `check`."""
 LEVEL = LEVEL_0_5
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"

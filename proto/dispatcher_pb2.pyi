@@ -475,6 +475,26 @@ class Assignments(_message.Message):
     COMPLETE: Assignments.Kind.ValueType  # 0
     INCREMENTAL: Assignments.Kind.ValueType  # 1
 
+    @_typing.final
+    class DrainTimeoutsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     KIND_FIELD_NUMBER: _builtins.int
     APPLIES_TO_FIELD_NUMBER: _builtins.int
     RESULTS_IN_FIELD_NUMBER: _builtins.int
@@ -489,6 +509,7 @@ class Assignments(_message.Message):
     MORE_FIELD_NUMBER: _builtins.int
     RUNNING_FIELD_NUMBER: _builtins.int
     DRAINING_FIELD_NUMBER: _builtins.int
+    DRAIN_TIMEOUTS_FIELD_NUMBER: _builtins.int
     kind: Global___Assignments.Kind.ValueType
     applies_to: _builtins.int
     """the sequence number of the previous message; after a gap the agent opens a new session"""
@@ -533,6 +554,10 @@ class Assignments(_message.Message):
     def draining(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Ids of tasks that must stop, but may have requests from routers in flight. Their release may take their grace period."""
 
+    @_builtins.property
+    def drain_timeouts(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """For ids of tasks that must stop: how long (ns) their stop signal may wait for open requests, on any of their ports."""
+
     def __init__(
         self,
         *,
@@ -550,10 +575,11 @@ class Assignments(_message.Message):
         more: _builtins.bool = ...,
         running: _abc.Iterable[Global___RunningTask] | None = ...,
         draining: _abc.Iterable[_builtins.str] | None = ...,
+        drain_timeouts: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tasks", b"tasks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "configs", b"configs", "connected", b"connected", "draining", b"draining", "kind", b"kind", "more", b"more", "released", b"released", "removed", b"removed", "removed_configs", b"removed_configs", "removed_secrets", b"removed_secrets", "results_in", b"results_in", "running", b"running", "secrets", b"secrets", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "configs", b"configs", "connected", b"connected", "drain_timeouts", b"drain_timeouts", "draining", b"draining", "kind", b"kind", "more", b"more", "released", b"released", "removed", b"removed", "removed_configs", b"removed_configs", "removed_secrets", b"removed_secrets", "results_in", b"results_in", "running", b"running", "secrets", b"secrets", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -618,6 +644,7 @@ class Route(_message.Message):
     ALLOW_FIELD_NUMBER: _builtins.int
     IDEMPOTENT_FIELD_NUMBER: _builtins.int
     PASSWORD_FIELD_NUMBER: _builtins.int
+    CHECK_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     port: _builtins.int
@@ -627,6 +654,7 @@ class Route(_message.Message):
     idempotent: _builtins.bool
     password: _builtins.str
     """`allow` then has another form: see core/settings/passwords.py"""
+    check: _builtins.str
     @_builtins.property
     def redirects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -644,10 +672,11 @@ class Route(_message.Message):
         allow: _abc.Iterable[_builtins.str] | None = ...,
         idempotent: _builtins.bool = ...,
         password: _builtins.str = ...,
+        check: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "host", b"host", "idempotent", b"idempotent", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "check", b"check", "host", b"host", "idempotent", b"idempotent", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1198,12 +1227,15 @@ class RouteStatus(_message.Message):
     ROUTE_KEY_FIELD_NUMBER: _builtins.int
     RECENT_FIELD_NUMBER: _builtins.int
     REFUSING_FIELD_NUMBER: _builtins.int
+    LATEST_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     route_key: _builtins.str
     @_builtins.property
     def recent(self) -> Global___RouteCounts: ...
     @_builtins.property
     def refusing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def latest(self) -> Global___RouteCounts: ...
     def __init__(
         self,
         *,
@@ -1211,10 +1243,11 @@ class RouteStatus(_message.Message):
         route_key: _builtins.str = ...,
         recent: Global___RouteCounts | None = ...,
         refusing: _abc.Iterable[_builtins.str] | None = ...,
+        latest: Global___RouteCounts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["recent", b"recent"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "recent", b"recent"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["recent", b"recent", "refusing", b"refusing", "route_key", b"route_key", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "recent", b"recent", "refusing", b"refusing", "route_key", b"route_key", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2261,6 +2261,7 @@ class CanaryStatus(_message.Message):
     OLD_ERRORS_FIELD_NUMBER: _builtins.int
     ABORTS_FIELD_NUMBER: _builtins.int
     OLD_ABORTS_FIELD_NUMBER: _builtins.int
+    IS_SWITCH_FIELD_NUMBER: _builtins.int
     old_version: _builtins.int
     step: _builtins.int
     share: _builtins.int
@@ -2271,6 +2272,7 @@ class CanaryStatus(_message.Message):
     old_errors: _builtins.int
     aborts: _builtins.int
     old_aborts: _builtins.int
+    is_switch: _builtins.bool
     def __init__(
         self,
         *,
@@ -2284,10 +2286,11 @@ class CanaryStatus(_message.Message):
         old_errors: _builtins.int = ...,
         aborts: _builtins.int = ...,
         old_aborts: _builtins.int = ...,
+        is_switch: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "old_aborts", b"old_aborts", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "is_switch", b"is_switch", "old_aborts", b"old_aborts", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2512,12 +2515,14 @@ class Service(_message.Message):
     AUTOSCALE_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
     HALTED_FIELD_NUMBER: _builtins.int
+    IS_PASSIVE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     spec_version: _builtins.int
     error: _builtins.str
     wait_reason: _builtins.str
     changed_by: _builtins.str
     halted: _builtins.bool
+    is_passive: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2560,10 +2565,11 @@ class Service(_message.Message):
         autoscale: Global___AutoscaleStep | None = ...,
         release: Global___ReleaseMark | None = ...,
         halted: _builtins.bool = ...,
+        is_passive: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "id", b"id", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "id", b"id", "is_passive", b"is_passive", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2683,19 +2689,26 @@ class Peers(_message.Message):
     LISTEN_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     HAS_RUN_FIELD_NUMBER: _builtins.int
+    PORTS_FIELD_NUMBER: _builtins.int
+    KEEPS_RUNNING_FIELD_NUMBER: _builtins.int
     listen: _builtins.bool
     address: _builtins.str
     has_run: _builtins.bool
+    keeps_running: _builtins.bool
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
         listen: _builtins.bool = ...,
         address: _builtins.str = ...,
         has_run: _builtins.bool = ...,
+        ports: _abc.Iterable[_builtins.int] | None = ...,
+        keeps_running: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_run", b"has_run", "listen", b"listen"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_run", b"has_run", "keeps_running", b"keeps_running", "listen", b"listen", "ports", b"ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5749,12 +5762,16 @@ class ReleasedService(_message.Message):
     REPLICAS_FIELD_NUMBER: _builtins.int
     SPARED_FIELD_NUMBER: _builtins.int
     HAD_COMPLETED_FIELD_NUMBER: _builtins.int
+    IS_REMOVED_LAST_FIELD_NUMBER: _builtins.int
+    CONFLICT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     action: _builtins.str
     is_one_shot: _builtins.bool
     replicas: _builtins.int
     spared: _builtins.str
     had_completed: _builtins.bool
+    is_removed_last: _builtins.bool
+    conflict: _builtins.str
     @_builtins.property
     def after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5770,10 +5787,12 @@ class ReleasedService(_message.Message):
         replicas: _builtins.int | None = ...,
         spared: _builtins.str = ...,
         had_completed: _builtins.bool = ...,
+        is_removed_last: _builtins.bool = ...,
+        conflict: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "replicas", b"replicas"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "name", b"name", "replicas", b"replicas", "spared", b"spared"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "replicas", b"replicas", "spared", b"spared"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
     _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015
@@ -5920,6 +5939,8 @@ class Release(_message.Message):
     UNDOES_FIELD_NUMBER: _builtins.int
     EXPIRY_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
+    WATCH_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     stack: _builtins.str
     number: _builtins.int
@@ -5952,6 +5973,10 @@ class Release(_message.Message):
     def expiry(self) -> Global___Expiry: ...
     @_builtins.property
     def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseBackup]: ...
+    @_builtins.property
+    def watch(self) -> Global___ReleaseWatch: ...
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedCompositeFieldContainer[Global___RemovedService]: ...
     def __init__(
         self,
         *,
@@ -5976,14 +6001,70 @@ class Release(_message.Message):
         undoes: _builtins.int = ...,
         expiry: Global___Expiry | None = ...,
         backups: _abc.Iterable[Global___ReleaseBackup] | None = ...,
+        watch: Global___ReleaseWatch | None = ...,
+        removed: _abc.Iterable[Global___RemovedService] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "expiry", b"expiry", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "expiry", b"expiry", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause", "watch", b"watch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "expiry", b"expiry", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "expiry", b"expiry", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "removed", b"removed", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes", "watch", b"watch"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Release: _TypeAlias = Release  # noqa: Y015
+
+@_typing.final
+class ReleaseWatch(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUESTS_BEFORE_FIELD_NUMBER: _builtins.int
+    ERRORS_BEFORE_FIELD_NUMBER: _builtins.int
+    HAS_COUNTS_FIELD_NUMBER: _builtins.int
+    IS_OVER_FIELD_NUMBER: _builtins.int
+    requests_before: _builtins.int
+    errors_before: _builtins.int
+    has_counts: _builtins.bool
+    is_over: _builtins.bool
+    def __init__(
+        self,
+        *,
+        requests_before: _builtins.int = ...,
+        errors_before: _builtins.int = ...,
+        has_counts: _builtins.bool = ...,
+        is_over: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "has_counts", b"has_counts", "is_over", b"is_over", "requests_before", b"requests_before"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseWatch: _TypeAlias = ReleaseWatch  # noqa: Y015
+
+@_typing.final
+class RemovedService(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    VIRTUAL_IPS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    id: _builtins.str
+    @_builtins.property
+    def virtual_ips(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkAddress]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        id: _builtins.str = ...,
+        virtual_ips: _abc.Iterable[Global___NetworkAddress] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "virtual_ips", b"virtual_ips"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemovedService: _TypeAlias = RemovedService  # noqa: Y015
 
 @_typing.final
 class ReleaseBackup(_message.Message):

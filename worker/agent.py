@@ -310,8 +310,8 @@ class Agent:
     def on_connected(self, task_ids: list[str]) -> None:
         self._worker.connect(task_ids)
 
-    def on_draining(self, task_ids: list[str]) -> None:
-        self._worker.drain(task_ids)
+    def on_draining(self, task_ids: list[str], timeouts: dict[str, int]) -> None:
+        self._worker.drain(task_ids, timeouts)
 
     def on_released(self, task_ids: list[str]) -> None:
         self._worker.release(task_ids)

@@ -80,6 +80,8 @@ from core.model.releases import (
     ReleaseRequest,
     ReleaseResult,
     ReleaseSpecs,
+    ReleaseWatch,
+    RemovedService,
     WantedService,
 )
 from core.model.router_settings import AcmeAccount, AcmeSettings, Router, RouterSpec
@@ -304,8 +306,10 @@ __all__ = [
     "ReleaseRequest",
     "ReleaseResult",
     "ReleaseSpecs",
+    "ReleaseWatch",
     "ReleasedObject",
     "ReleasedService",
+    "RemovedService",
     "ResourceRequirements",
     "Resources",
     "RestartCondition",

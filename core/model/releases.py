@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
-from core.model.network import NetworkSpec
+from core.model.network import NetworkAddress, NetworkSpec
 from core.model.spec import ConfigSpec, SecretSpec, ServiceSpec
 
 
@@ -55,6 +55,10 @@ class ReleasedService:
     """The count when the release was made. If it changes before the service's turn, the release keeps that count."""
     spared: str = ""
     """Why the revert leaves the service alone."""
+    is_removed_last: bool = False
+    """Whether the service stays until the watch is over."""
+    conflict: str = ""
+    """Why a release with a watch removes the service before it changes the others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +103,26 @@ class ReleaseBackup:
     """Set when all backups of the release are complete."""
     partners: tuple[str, ...] = ()
     """The volumes that a restore of the snapshot also restores."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseWatch:
+    """The state of a release that keeps the old version until the new one has proved itself."""
+
+    requests_before: int = 0
+    """The requests to the stack's routes before the release."""
+    errors_before: int = 0
+    has_counts: bool = False
+    is_over: bool = False
+    """Whether the new version has passed. From then on, nothing is reverted."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemovedService:
+    name: str = ""
+    id: str = ""
+    virtual_ips: tuple[NetworkAddress, ...] = ()
+    """A service with this name gets them again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +210,10 @@ class Release:
     expiry: Expiry | None = None
     """Counts only in the stack's newest release."""
     backups: tuple[ReleaseBackup, ...] = ()
+    watch: ReleaseWatch | None = None
+    """Set under the policy `safe`."""
+    removed: tuple[RemovedService, ...] = ()
+    """The services that were removed while this was the stack's newest release."""
 
     @property
     def name(self) -> str:

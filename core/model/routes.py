@@ -24,6 +24,8 @@ class Route:
     """Whether requests with any method may be repeated. Then they all reuse the connections to the tasks."""
     password: str = ""
     """The name of the secret with the htpasswd lines of the accepted users. If empty, no password is needed."""
+    check: str = ""
+    """The path that shows whether a new task is ready. If empty, `path` is requested."""
 
     @property
     def key(self) -> str:

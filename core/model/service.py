@@ -66,3 +66,5 @@ class Service:
     """None once a user has changed more than the number of replicas."""
     halted: bool = False
     """Whether this one-shot service gets no further task until its next update, because its release has failed."""
+    is_passive: bool = False
+    """Whether routes and published ports that another service of the stack has too lead to that service."""

@@ -146,6 +146,8 @@ class CanaryStatus:
     aborts: int = 0
     """How often clients of the new tasks have left before the end of a response."""
     old_aborts: int = 0
+    is_switch: bool = False
+    """Whether a release replaces all tasks in one step. The share is then 0 or 100, and applies to all clients."""
 
 
 @dataclass(frozen=True, slots=True)

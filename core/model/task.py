@@ -43,6 +43,10 @@ class Peers:
     """The address of a running task, in a network of its spec if it has one."""
     has_run: bool = False
     """Whether a task with the same spec has run before."""
+    ports: tuple[int, ...] = ()
+    """The open ports of that running task, if the label names no port."""
+    keeps_running: bool = False
+    """Whether that task runs on while this one starts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +82,7 @@ class Task:
     failures: FailureStreak | None = None
     """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
     is_canary: bool = False
-    """Whether the task belongs to a canary update that was not promoted. Only routes send it requests."""
+    """Whether the task belongs to a canary update that was not promoted. See `manager.queries.clients`."""
     scheduled_at: int = 0
     """The scheduled time of the cron job's run to which the task belongs."""
     main: MainTask | None = None

@@ -17,6 +17,10 @@ class RouteCounts:
     aborts: int = 0
     """Requests whose client has left before the end of the response. `requests` has those whose response had begun."""
 
+    @property
+    def mostly_fail(self) -> bool:
+        return 2 * self.server_errors > self.requests
+
     def __add__(self, other: "RouteCounts") -> "RouteCounts":
         return self._combined(other, 1)
 
@@ -44,6 +48,8 @@ class RouteStatus:
     """The counts of the last minute."""
     refusing: tuple[str, ...] = ()
     """The ids of the tasks that refuse a router's connections."""
+    latest: RouteCounts = RouteCounts()
+    """The counts of the last ten seconds. Leaders before version 0.5.0 send none."""
 
 
 @dataclass(frozen=True, slots=True)

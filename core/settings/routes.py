@@ -12,7 +12,7 @@ from itertools import count
 from typing import Any
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_4
+from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
 from core.model import Task, TaskSpec
 from core.model.routes import Route
 from core.settings.label_families import Setting, boolean, invalid, label_text, quoted
@@ -83,6 +83,8 @@ def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
 
 def level_for(route: Route) -> int:
     """Return the first feature level that knows all settings of the route."""
+    if route.check:
+        return LEVEL_0_5
     return LEVEL_0_4 if route.protocol == HTTPS or route.idempotent or route.password else LEVEL_0_3
 
 
@@ -259,6 +261,12 @@ def _path(text: str) -> str:
     return path or "/"
 
 
+def _check(text: str) -> str:
+    if len(text) > MAX_PATH or not text or not _PATH.fullmatch(text):
+        raise invalid("check", text, "use a path such as /up, with letters, digits and the signs ._~@:+=-")
+    return text
+
+
 def _port(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 65536):
         raise invalid("port", text, "use a number from 1 to 65535")
@@ -320,6 +328,7 @@ _TABLE = (
     Setting("allow", _networks, "networks", is_list=True),
     Setting("idempotent", partial(boolean, what="idempotent"), "", default="false"),
     Setting("password", _password, "secret"),
+    Setting("check", _check, "path"),
 )
 SETTINGS = {row.label: row for row in _TABLE}
 """By their keys, which are the ends of their labels."""

@@ -6,6 +6,7 @@ from functools import cached_property
 
 from core.model import ServiceSpec, TaskSpec
 from core.model.routes import Route
+from core.settings import updates
 from core.settings.autoscale import Autoscale, kept_replicas, valid_autoscale
 from core.settings.canary import Canary, valid_canary
 from core.settings.cron import Cron, valid_cron
@@ -47,6 +48,10 @@ class ServiceSettings:
     @cached_property
     def sidecar(self) -> Sidecar | None:
         return valid_sidecar(self._labels)
+
+    @cached_property
+    def updates(self) -> updates.Updates:
+        return updates.FAMILY.valid(self._labels) or updates.Updates()
 
 
 _NONE = ServiceSettings({}, has_replicas=False)

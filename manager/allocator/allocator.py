@@ -1,6 +1,7 @@
 """The allocator: assigns ports and addresses, and then moves tasks from NEW to PENDING."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
@@ -29,7 +30,9 @@ from manager.allocator.peers import peers_of
 from manager.allocator.ports import PortTable
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import may_still_run
+from manager.queries.handover import rivals_of
 from manager.queries.ingress_network import needs_route_address, successor_of
+from manager.queries.releases import former_address
 from manager.queries.sidecars import shares_of
 from manager.queries.tasks import is_dead, is_wanted
 from manager.state.store import Event, EventKind, Transaction, View
@@ -59,7 +62,7 @@ class Allocator:
                 self._addresses.restore_network(network)
             self._observe_network(network)
         for service in sorted(tx.services(), key=lambda service: service.meta.created_at):
-            self._ports.restore(service.id, service.endpoint.ports)
+            self._ports.restore(service.id, service.endpoint.ports, _rival_ids(tx, service))
             self._addresses.restore(service.id, service.endpoint.virtual_ips, service.meta.created_at)
             self._services.add(service.id)
         for task in tx.tasks():
@@ -286,15 +289,23 @@ class Allocator:
         shortage = self._shortage(tx, service.id, (network_id for network_id in networks if network_id not in held))
         if shortage:
             raise FailedPrecondition(shortage)
-        ports = self._ports.allocate(service.id, wanted.ports)
+        ports = self._ports.allocate(service.id, wanted.ports, _rival_ids(tx, service))
         if self._ingress in held and _has_ingress_port(ports):
             networks.append(self._ingress)
         elif wanted.mode is EndpointMode.VIP:
             networks += self._ingress_for(ports)
         kept = [address for address in present if address.network_id in networks]
         self._released.extend(self._addresses.release(service.id, (one for one in present if one not in kept)))
-        new = self._addresses.take(service.id, (network_id for network_id in networks if network_id not in held))
+        missing = [network_id for network_id in networks if network_id not in held]
+        new = [address for network_id in missing for address in self._take_virtual_ip(tx, service, network_id)]
         return Endpoint(ports, (*kept, *new))
+
+    def _take_virtual_ip(self, view: View, service: Service, network_id: str) -> tuple[NetworkAddress, ...]:
+        """Prefer the address that a removed service of this name had, because proxies resolve a name only once."""
+        if former := former_address(view, service, network_id):
+            with suppress(FailedPrecondition):
+                return self._addresses.claim(service.id, network_id, former)
+        return self._addresses.take(service.id, [network_id])
 
     def _allocate_task(self, tx: Transaction, task_id: str, now: int) -> None:
         task = tx.task(task_id)
@@ -386,6 +397,12 @@ def _pass_on(
         log_limit=(cluster and cluster.spec.log_limit) or 0,
         addresses=addresses,
     )
+
+
+def _rival_ids(view: View, service: Service) -> list[str]:
+    if service.spec.endpoint is None or not service.spec.endpoint.ports:
+        return []
+    return [rival.id for rival in rivals_of(view, service)]
 
 
 def _has_new_addresses(node: Node, old: StoreObject | None) -> bool:

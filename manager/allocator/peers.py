@@ -1,11 +1,15 @@
 """Tells a new task what the other tasks of its service have shown, for the check of its readiness."""
 
+from dataclasses import replace
 from itertools import islice
 
+from core.levels import LEVEL_0_5
 from core.model import Peers, ReadyState, Task
 from core.settings.service import settings_of
-from manager.queries.tasks import is_running
+from manager.queries.handover import rivals_of
+from manager.queries.tasks import is_running, is_wanted
 from manager.state.store import View, slot_of
+from manager.state.store.level import level_of
 
 _MAX_OTHERS = 100
 """The number of tasks of other slots that are read, so that the time for a task does not grow with the service."""
@@ -20,12 +24,29 @@ def peers_of(view: View, task: Task) -> Peers | None:
     ports = settings_of(task.spec).ready.ports
     if ports is None:
         return None
-    own_slot = view.tasks_of_slot(task.service_id, slot_of(task))
-    others = [*own_slot, *islice(view.tasks_of_service(task.service_id), _MAX_OTHERS)]
+    others = _other_tasks(view, task)
     running = [other for other in others if is_running(view, other)]
     checks = [other.status.readiness for other in running if other.status.readiness]
-    return Peers(
+    reachable = sorted((other for other in running if other.addresses), key=is_wanted, reverse=True)
+    peers = Peers(
         listen=any(check.state is ReadyState.READY or ports.intersection(check.open_ports) for check in checks),
-        address=next((other.addresses[0].address.partition("/")[0] for other in running if other.addresses), ""),
+        address=reachable[0].addresses[0].address.partition("/")[0] if reachable else "",
         has_run=any(other.status.started_at and other.spec == task.spec for other in others),
     )
+    if level_of(view) < LEVEL_0_5:
+        return peers
+    peers = replace(peers, keeps_running=bool(reachable) and is_wanted(reachable[0]))
+    if ports:
+        return peers
+    return replace(peers, ports=next((check.open_ports for check in checks if check.open_ports), ()))
+
+
+def _other_tasks(view: View, task: Task) -> list[Task]:
+    """Return tasks of the service, those of the task's slot first. A renamed service has those of its old name too."""
+    found = [*view.tasks_of_slot(task.service_id, slot_of(task))]
+    found += islice(view.tasks_of_service(task.service_id), _MAX_OTHERS)
+    service = view.service(task.service_id)
+    if service is not None and service.is_passive:
+        for rival in rivals_of(view, service):
+            found += islice(view.tasks_of_service(rival.id), _MAX_OTHERS)
+    return found

@@ -1,7 +1,7 @@
 """Assigns published ports to services."""
 
 from collections import defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
@@ -22,9 +22,9 @@ class PortTable:
         self._holders = {mode: PortHolders[str]() for mode in PublishMode}
         self._next: dict[Protocol, int] = {}
 
-    def restore(self, service_id: str, ports: Sequence[PortConfig]) -> None:
-        """Record ports that were allocated earlier, except ports that another service holds."""
-        self._hold(service_id, [port for port in ports if not self._other_holder(port, service_id)])
+    def restore(self, service_id: str, ports: Sequence[PortConfig], rivals: Collection[str] = ()) -> None:
+        """Record ports that were allocated earlier, except ports that a service outside `rivals` holds."""
+        self._hold(service_id, [port for port in ports if not self._other_holder(port, {service_id, *rivals})])
 
     def release(self, service_id: str) -> bool:
         """Release the service's ports. Return whether it held any."""
@@ -33,8 +33,10 @@ class PortTable:
             self._holders[port.publish_mode].remove(port.binding, service_id)
         return bool(ports)
 
-    def allocate(self, service_id: str, wanted: Sequence[PortConfig]) -> tuple[PortConfig, ...]:
-        """Replace the service's ports with `wanted`.
+    def allocate(
+        self, service_id: str, wanted: Sequence[PortConfig], rivals: Collection[str] = ()
+    ) -> tuple[PortConfig, ...]:
+        """Replace the service's ports with `wanted`. The services with the ids `rivals` may have the same ports.
 
         Ingress ports without a number get a free number. Such a port keeps its previous number if its other fields are
         unchanged. Raises FailedPrecondition and changes nothing if a port is not available.
@@ -48,7 +50,7 @@ class PortTable:
             former.popleft() if _is_automatic(port) and (former := picked[_without_number(port)]) else port
             for port in wanted
         ]
-        self._check(service_id, chosen)
+        self._check({service_id, *rivals}, chosen)
         taken = {(port.protocol, port.published_port) for port in chosen}
         for position, port in enumerate(chosen):
             if _is_automatic(port):
@@ -59,18 +61,19 @@ class PortTable:
         self._hold(service_id, chosen)
         return tuple(chosen)
 
-    def _check(self, service_id: str, ports: Sequence[PortConfig]) -> None:
+    def _check(self, allowed: Collection[str], ports: Sequence[PortConfig]) -> None:
         for port in ports:
-            if holder := self._other_holder(port, service_id):
+            if holder := self._other_holder(port, allowed):
                 raise FailedPrecondition(
                     f"port {port.binding} is used by service {holder}: "
                     "publish another port, or remove the port from that service"
                 )
 
-    def _other_holder(self, port: PortConfig, service_id: str) -> str | None:
+    def _other_holder(self, port: PortConfig, allowed: Collection[str]) -> str | None:
         if port.publish_mode is not PublishMode.INGRESS:
             return None
-        return next((item for item in self._holders[PublishMode.INGRESS].of(port.binding) if item != service_id), None)
+        holders = self._holders[PublishMode.INGRESS].of(port.binding)
+        return next((item for item in holders if item not in allowed), None)
 
     def _pick(self, protocol: Protocol, taken: set[Key]) -> int:
         """Return the next free number. A released number is not reused at once."""

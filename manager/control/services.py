@@ -24,11 +24,12 @@ from core.settings.service import with_kept_replicas
 from manager.control.engine_checks import check_engine_needs
 from manager.control.networks import with_network_ids
 from manager.control.references import check_references
-from manager.control.superseding import note_change
+from manager.control.superseding import note_change, note_removal
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of
+from manager.queries.handover import hands_over
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
 from manager.queries.tasks import want
@@ -197,6 +198,7 @@ def remove_service(tx: Transaction, ref: str, by: str = "") -> None:
 def delete_service(tx: Transaction, service: Service, by: str) -> None:
     tx.update(replace(service, changed_by=by))  # the Raft log entry of the deletion contains `changed_by`
     tx.delete(Service, service.id)
+    note_removal(tx, service)
 
 
 def check_features(view: View, spec: ServiceSpec, current: Service | None) -> None:
@@ -271,14 +273,16 @@ def _check_ports(view: View, service_id: str, spec: ServiceSpec) -> None:
 def port_holders(view: View, spec: ServiceSpec, service_id: str = "") -> Iterator[tuple[Service, PortConfig]]:
     """Yield the other services that have a published port of `spec`, each with this port.
 
-    Several services may publish the same port in host mode: the scheduler places their tasks on different nodes.
+    Several services may publish the same port in host mode: the scheduler places their tasks on different nodes. A
+    service that a release removes last does not count, because the release hands its ports over.
     """
     wanted = _published(spec)
     for other in view.services() if any(port.published_port for port in ports_of(spec)) else ():
         is_same = other.id == service_id if service_id else other.spec.name == spec.name
         if not is_same and not is_router(other.spec.task):  # `check_routes` explains the router's ports
             for held in _ports_of(other):
-                if any(PublishMode.INGRESS in (mode, held.publish_mode) for mode in wanted.of(held.binding)):
+                is_taken = any(PublishMode.INGRESS in (mode, held.publish_mode) for mode in wanted.of(held.binding))
+                if is_taken and not hands_over(view, other, spec):
                     yield other, held
 
 

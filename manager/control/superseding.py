@@ -1,25 +1,59 @@
-"""Ends a release because another release, or a user, changes its services."""
+"""Records in a release what others do to its services, and ends it if they change them."""
 
 from dataclasses import replace
 
-from core.model import Expiry, Release, ReleaseCause, Service, ServiceSpec
+from core.levels import LEVEL_0_5
+from core.model import Expiry, Release, ReleaseCause, RemovedService, Service, ServiceSpec
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.queries.releases import active_release, changed_services, has_same_settings, newest_release, services_of
+from manager.queries.releases import (
+    active_release,
+    changed_services,
+    has_same_settings,
+    is_past_watch,
+    newest_release,
+    services_of,
+)
 from manager.state.store import Transaction
+from manager.state.store.level import level_of
+
+_MAX_REMOVED = 100
+"""The number of removed services that a release records."""
 
 
 def supersede(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
     """End an active release without a revert. One that has failed before keeps its cause."""
-    tx.change(release, state=State.SUPERSEDED, cause=release.cause or cause, revert_cause=release.cause and cause)
+    if is_past_watch(release):
+        tx.change(release, state=State.SUCCEEDED)
+    elif release.cause is None:
+        tx.change(release, state=State.SUPERSEDED, cause=cause)
+    else:
+        tx.change(release, state=State.SUPERSEDED, revert_cause=cause)
 
 
 def set_expiry(tx: Transaction, stack: str, expiry: Expiry | None) -> None:
     """Store the expiry in the stack's newest release, if it has one."""
-    if (release := newest_release(tx, stack)) is not None and release.expiry != expiry:
-        ended_at = 0 if release.state in ACTIVE else release.ended_at or release.meta.updated_at
-        tx.change(release, expiry=expiry, ended_at=ended_at)
+    release = newest_release(tx, stack)
+    if release is not None and release.expiry != expiry:
+        tx.change(release, expiry=expiry, ended_at=_end_of(release))
+
+
+def note_removal(tx: Transaction, service: Service) -> None:
+    """Store a removed service's id and addresses in the newest release of its stack, if there is one."""
+    release = newest_release(tx, service.spec.labels.get(STACK, ""))
+    if release is None or level_of(tx) < LEVEL_0_5:
+        return
+    record = RemovedService(service.spec.name, service.id, service.endpoint.virtual_ips)
+    others = [item for item in release.removed if item.name != record.name]
+    tx.change(release, removed=(record, *others)[:_MAX_REMOVED], ended_at=_end_of(release))
+
+
+def _end_of(release: Release) -> int:
+    """Return the value of `ended_at` that keeps the release's end through a further change."""
+    if release.state in ACTIVE:
+        return 0
+    return release.ended_at or release.meta.updated_at
 
 
 def note_change(tx: Transaction, before: Service | None, after: Service | None, by: str) -> None:

@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from core.model import Node, Service, ServiceMode, Task, TaskState
+from manager.queries.clients import has_active_version, is_switching
 from manager.queries.sidecars import is_sidecar, main_of
 from manager.queries.tasks import is_running, is_wanted, iteration_of, replicas_of
 from manager.state.store import Commit, Event, EventKind, Store, View
@@ -33,6 +34,8 @@ def _count_own(view: View, service: Service) -> TaskCounts:
     if service.spec.mode.is_job:
         return _count_job(view, service, [task for task in tasks if task.job_iteration == iteration_of(service)])
     wanted = [task for task in tasks if is_wanted(task)]
+    if is_switching(service):
+        wanted = [task for task in wanted if has_active_version(service, task)]
     desired = len(wanted) if service.spec.mode is ServiceMode.GLOBAL else replicas_of(service)
     return TaskCounts(_running(view, wanted), desired)
 

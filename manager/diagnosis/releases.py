@@ -1,14 +1,17 @@
-"""Findings about each stack's newest release."""
+"""Findings about each stack's newest release, and about problems that have begun with it."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
-from core.model import Release
+from core.model import Release, Service
+from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
 from manager.queries.releases import (
     changed_services,
     expiry_of,
     first_failed_attempt,
+    last_change,
     pending_backups,
     releases_of,
     restore_commands,
@@ -45,6 +48,26 @@ def of_expiries(view: View, now: int) -> Iterator[Finding]:
                 subject=Subject(SubjectKind.STACK, stack),
                 services=tuple(sorted(services_of(view, stack))),
             )
+
+
+def suspected_release(view: View, service: Service, began_at: int) -> Release | None:
+    """Return the stack's last change, if it has succeeded within an hour before a problem began at `began_at` (ns)."""
+    release = last_change(releases_of(view, service.spec.labels.get(STACK, "")))
+    if release is None or release.state != State.SUCCEEDED or not release.previous:
+        return None
+    ended_at = release.ended_at or release.meta.updated_at
+    return release if release.meta.created_at <= began_at < ended_at + ROLLBACK_WARNING else None
+
+
+def since_release(finding: Finding, release: Release) -> Finding:
+    """Return the finding with the release that may have caused it, and with the command that undoes that."""
+    advice = f"{finding.advice}. " if finding.advice else ""
+    return replace(
+        finding,
+        message=f"since release {release.number}: {finding.message}",
+        remedy=f"{advice}To undo release {release.number}",
+        command=f"pyswarm stack rollback {release.stack}",
+    )
 
 
 def _outcome(view: View, release: Release, now: int) -> tuple[Severity, str] | None:

@@ -9,11 +9,12 @@ from core.levels import LEVEL_0_3, LEVEL_0_4
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
-from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
+from core.model.traffic import RouteStatus, RoutingStatus
 from core.settings.routes import HTTPS, OFF, ROUTER_NAME, routes_of, tls_of
 from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
+from manager.diagnosis.releases import since_release, suspected_release
 from manager.diagnosis.service import of_service
 from manager.queries.finding import (
     START_TIME,
@@ -36,7 +37,7 @@ from manager.routing.passwords import password_lines
 from manager.routing.router_keeper import MAKING_IMAGE, failed_upgrade, problem_of
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import router_of, router_service
-from manager.routing.traffic import LONGEST_RECENT
+from manager.routing.traffic import LONGEST_LATEST
 from manager.state.store import View
 from manager.state.store.level import level_of
 
@@ -199,8 +200,28 @@ class RouteCheck:
             message = f"{url} leads to port {port} of {len(working)} {pluralize(len(working), 'task')}"
             yield Finding(Code.ROUTE, Severity.NOTE, message, task=task, port=port)
             changed_at = max(service.meta.updated_at, *(task.meta.updated_at for task, _ in working))
-            if self._now - changed_at > LONGEST_RECENT:  # earlier failures may have been fixed
-                yield from _failing(service, route, url, status.recent)
+            if self._now - changed_at > LONGEST_LATEST:  # earlier failures may have been fixed
+                yield from self._failing(service, route, url, status)
+
+    def _failing(self, service: Service, route: Route, url: str, status: RouteStatus) -> Iterator[Finding]:
+        """Yield a finding if most requests of the last minute have failed, unless the latest ones have succeeded."""
+        recent = status.recent
+        if recent.server_errors < _FEWEST_FAILURES or not recent.mostly_fail:
+            return
+        if status.latest.requests and not status.latest.mostly_fail:
+            return
+        remedy = "read the tasks' output"
+        if recent.server_errors < recent.requests:
+            count = f"{recent.server_errors} of {recent.requests}"
+        else:
+            count = f"all {recent.requests}"
+            if route.protocol != HTTPS:
+                remedy = f"if the port expects TLS, give the route `protocol: https`; else {remedy}"
+        message = f"{count} requests to {url} have failed in the last minute"
+        command = f"pyswarm service logs {service.spec.name}"
+        finding = Finding(Code.FAILING_REQUESTS, Severity.WARNING, message, remedy, command=command)
+        release = suspected_release(self._view, service, self._now)
+        yield since_release(finding, release) if release else finding
 
     def _served(self, service: Service, routes: Sequence[Route]) -> set[Route]:
         for host in {host for route in routes for host in route.hosts} - self._claimed:
@@ -212,18 +233,12 @@ class RouteCheck:
         return set(self._claims.served(service.id))
 
     def _taken(self, service: Service, route: Route, url: str) -> Finding:
+        if service.is_passive:  # the service has a finding for this
+            return Finding(Code.ROUTE_LABELS, Severity.NOTE, f"{url} leads to another service of the stack")
         others = (other for host in route.hosts for other in self._view.find(Service, "host", host))
         oldest = min(others, key=lambda other: (other.id == service.id, other.meta.created_at))
         message = f"{url} is not served, because a route of service {oldest.spec.name} has its host name"
         return Finding(Code.ROUTE_LABELS, Severity.ERROR, message, "change or remove one of the routes")
-
-
-def _failing(service: Service, route: Route, url: str, recent: RouteCounts) -> Iterator[Finding]:
-    if recent.server_errors >= max(recent.requests, _FEWEST_FAILURES):
-        message = f"all {recent.requests} requests to {url} have failed in the last minute"
-        tls = "" if route.protocol == HTTPS else "if the port expects TLS, give the route `protocol: https`; else "
-        remedy, command = f"{tls}read the tasks' output", f"pyswarm service logs {service.spec.name}"
-        yield Finding(Code.FAILING_REQUESTS, Severity.WARNING, message, remedy, command=command)
 
 
 def _malformed(service: Service) -> Iterator[Finding]:

@@ -4,19 +4,22 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from core.model import Service, ServiceMode, Task, UpdateState, UpdateStatus
-from core.settings.labels import NO_NODE, STOPPED
+from core.settings.labels import NO_NODE, STACK, STOPPED
 from core.settings.routes import ROUTER_NAME, is_router
 from core.words import pluralize
 from manager.diagnosis import sidecars
 from manager.diagnosis.failures import failures, not_restarted
 from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unplaced
+from manager.diagnosis.releases import since_release, suspected_release
 from manager.diagnosis.tasks import assigned
 from manager.images.findings import missing_copies
 from manager.networks import ambiguous_names
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Severity, about, subject_of, whole_seconds
+from manager.queries.handover import common_addresses, rivals_of
+from manager.queries.releases import active_release, has_mark
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
 from manager.routing.canary import awaited
@@ -50,7 +53,8 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *lost_nodes(view, service, live),
         *missing_copies(view, service, live),
         *_failing_dependencies(view, service, now),
-        *failures(view, stable, now),
+        *_failures(view, stable, live, now),
+        *_passive(view, service),
         *ended,
         *sidecars.of_main(view, service, now),
         *assigned(view, up_to_date, now),
@@ -69,6 +73,26 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if is_router(service.spec.task):
         found = [_with_remedy_for_router(item) for item in found]
     return about(subject_of(service), found)
+
+
+def _failures(view: View, service: Service, live: Sequence[Task], now: int) -> Iterator[Finding]:
+    """Yield the findings about failed tasks. Name the release that has changed the service just before."""
+    starts = [task.failures.since for task in live if task.failures]
+    release = suspected_release(view, service, min(starts)) if starts else None
+    for finding in failures(view, service, now):
+        if release is not None and has_mark(release, service) and finding.is_problem:
+            finding = since_release(finding, release)
+        yield finding
+
+
+def _passive(view: View, service: Service) -> Iterator[Finding]:
+    for rival in rivals_of(view, service) if service.is_passive else ():
+        addresses = ", ".join(common_addresses(service.spec, rival.spec))
+        message = f"{rival.spec.name} has {addresses} too, and gets the clients"
+        if active_release(view, service.spec.labels[STACK]) is not None:
+            yield Finding(Code.UPDATE, Severity.NOTE, message)
+        else:
+            yield Finding(Code.UPDATE, Severity.WARNING, message, "deploy with --prune, or remove one of the services")
 
 
 def _ambiguous_names(view: View, service: Service) -> Iterator[Finding]:

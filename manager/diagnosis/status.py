@@ -138,7 +138,7 @@ def _total(service: Service, slots: Sequence[Slot]) -> int:
 
 
 def _phase(service: Service, slots: Sequence[Slot], done: int, total: int) -> Phase:
-    if service.canary is not None:
+    if service.canary is not None and not service.canary.is_switch:
         return Phase.CANARY
     if phase := _OF_UPDATES.get(state_of(service)):
         return phase

@@ -6,6 +6,7 @@ from functools import lru_cache
 from core.codec import encode, pack_tasks
 from core.model import Secret, SecretOrConfig, SecretOrConfigKey, Task, TaskState
 from core.model.secrets_and_configs import key_of, references_of, with_labels
+from manager.queries.clients import drain_timeout_of
 from manager.queries.teams import confined
 from manager.state.store import View
 from proto import dispatcher_pb2 as pb
@@ -147,6 +148,7 @@ class NodeAssignments:
         if not (first or changed or removed or released or connected or needed or not_needed):
             return []
         self._sequence += 1
+        stopping = [task for task in changed if task.desired_state >= TaskState.SHUTDOWN]
         message = pb.Assignments(
             kind=pb.Assignments.COMPLETE if first else pb.Assignments.INCREMENTAL,
             applies_to=self._sequence - 1,
@@ -156,6 +158,12 @@ class NodeAssignments:
             released=released,
             connected=connected,
             running=running,
-            draining=[task.id for task in changed if task.desired_state >= TaskState.SHUTDOWN and is_draining(task)],
+            draining=[task.id for task in stopping if is_draining(task)],
+            drain_timeouts=_drain_timeouts(view, stopping),
         )
         return list(with_secrets_and_configs(message, needed, not_needed))
+
+
+def _drain_timeouts(view: View, stopping: Iterable[Task]) -> dict[str, int]:
+    timeouts = {task.id: drain_timeout_of(view, task) for task in stopping if task.status.state is TaskState.RUNNING}
+    return {task_id: timeout for task_id, timeout in timeouts.items() if timeout}

@@ -25,7 +25,8 @@ from core.settings.proxy_protocol import proxy_versions, router_proxy_port
 from core.settings.routes import is_router
 from core.transport.port_table import Ports, PortTable, item_of
 from manager.networks.change_log import Log
-from manager.queries.sidecars import may_serve, with_main_tasks
+from manager.queries.clients import may_get_clients, with_affected_tasks
+from manager.queries.handover import active_ports
 from manager.state.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
 
@@ -54,7 +55,7 @@ class IngressTable:
         for node in view.nodes():
             self._add_node(node.id, version)
         for service in view.services():
-            self._put(service.id, _ports_of_service(service), version)
+            self._put(service.id, _ports_of_service(service, view), version)
         for task in view.tasks():
             if task.ports:
                 self._put(task.id, _ports_of_task(task, view), version)
@@ -63,18 +64,18 @@ class IngressTable:
         """Apply the events of a log entry. `view` is the state after this entry, and `version` is its index."""
         is_new = False
         stopping = []
-        for event in with_main_tasks(view, events):
+        for event in with_affected_tasks(view, events):
             item = event.object
             deleted = event.kind is EventKind.DELETE
             if isinstance(item, Service):
-                is_new |= self._put(item.id, () if deleted else _ports_of_service(item), version)
+                is_new |= self._put(item.id, () if deleted else _ports_of_service(item, view), version)
             elif isinstance(item, Node):
                 is_new |= self._update_node(event, item, view, version)
             elif isinstance(item, Task):
                 ports = () if deleted else _ports_of_task(item, view)
                 if self._put(item.id, ports, version):
                     is_new = True
-                    if not ports and (item.desired_state >= TaskState.SHUTDOWN or not may_serve(view, item)):
+                    if not ports and (item.desired_state >= TaskState.SHUTDOWN or not may_get_clients(view, item)):
                         stopping.append(item.id)
         if is_new:
             self.version = version
@@ -150,11 +151,11 @@ class IngressTable:
         return is_new
 
 
-def _ports_of_service(service: Service) -> Ports:
+def _ports_of_service(service: Service, view: View) -> Ports:
     handover = service.spec.labels.get(port_handover.LABEL)
     if handover == port_handover.CLOSED:
         return ()
-    ports = [port for port in service.endpoint.ports if port.publish_mode is PublishMode.INGRESS]
+    ports = [port for port in active_ports(view, service) if port.publish_mode is PublishMode.INGRESS]
     try:
         proxied = proxy_versions(service.spec.labels) if ports else {}
     except InvalidArgument:  # older releases accepted invalid labels
@@ -175,10 +176,10 @@ def _ports_of_task(task: Task, view: View) -> Ports:
     ports = [port for port in task.ports if port.publish_mode is PublishMode.INGRESS]
     runs = task.status.state is TaskState.RUNNING and task.desired_state < TaskState.SHUTDOWN
     container = task.status.container
-    if task.is_canary or not (ports and runs and container is not None and container.address):
+    if not (ports and runs and container is not None and container.address):
         return ()
     node = view.node(task.node_id)
-    if node is None or node.status.state is NodeState.DOWN or not may_serve(view, task):
+    if node is None or node.status.state is NodeState.DOWN or not may_get_clients(view, task):
         return ()
     return tuple(_published(task.service_id, port, _backend(task, node, container.address, port)) for port in ports)
 

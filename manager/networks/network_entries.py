@@ -96,7 +96,6 @@ def peers_of(
         task.status.state is TaskState.RUNNING
         and task.desired_state < TaskState.SHUTDOWN
         and may_serve
-        and not task.is_canary
         and container is not None
         and container.address != ""
         and node.status.state is not NodeState.DOWN

@@ -34,8 +34,8 @@ from manager.networks.network_entries import (
     tunnel_of,
 )
 from manager.networks.network_log import NetworkLog
+from manager.queries.clients import may_get_clients, with_affected_tasks
 from manager.queries.encryption import can_encrypt
-from manager.queries.sidecars import may_serve, with_main_tasks
 from manager.queries.teams import shared_networks
 from manager.state.store import Event, EventKind, View
 
@@ -75,7 +75,7 @@ class NetworkTable:
         self._encrypting: set[str] = set()
         """Ids of those of them that receive encrypted networks."""
         self._withheld: set[str] = set()
-        """Tasks that get no connections because of a sidecar. Some nodes may not know this yet when they must stop."""
+        """Tasks that may not get clients. Some nodes may not know this yet when they must stop."""
         self._without_key: set[str] = set()
         """Ids of tasks and attached containers that are in an encrypted network, while their node has no key."""
         self.tunnel_versions: dict[str, int] = {}
@@ -101,7 +101,7 @@ class NetworkTable:
         """Apply the events of the log entry `version`. `view` is the state after this entry."""
         effect = Effect()
         changed: set[str] = set()
-        events = with_main_tasks(view, tuple(events))
+        events = with_affected_tasks(view, tuple(events))
         if any(isinstance(event.object, Team) for event in events):  # it decides which names are private
             events = [*events, *_updates_of_all_members(view)]
         ingress = set(self._ingress)
@@ -271,7 +271,7 @@ class NetworkTable:
         if not task.addresses and task.id not in self._peers:
             return set()
         node = view.node(task.node_id) if view is not None else None
-        is_allowed = view is None or may_serve(view, task)
+        is_allowed = view is None or may_get_clients(view, task)
         shared = shared_networks(view, task.service_name, (one.network_id for one in task.addresses)) if view else ()
         peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed, shared), node) if node else {}
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)

@@ -18,6 +18,7 @@ from core.model import (
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from core.settings.service import settings_of, with_kept_replicas
 from manager.queries.bindings import exclusive_volumes
+from manager.queries.clients import listens
 from manager.queries.route_owners import route_conflict
 from manager.queries.sidecars import changes_group, is_sidecar, members_of, sidecars_of
 from manager.queries.tasks import is_dirty, is_wanted
@@ -67,10 +68,13 @@ def config_of(view: View, service: Service) -> UpdateConfig:
     """Return the settings of the update or rollback.
 
     With a volume for one writer or with a fixed address, the order is always stop-first. An update of a service
-    with canary settings, which has neither, is always start-first.
+    with canary settings, which has neither, is always start-first. So is a release of a service that listens and has
+    the label for a switch.
     """
     config = (service.spec.rollback if state_of(service) in _ROLLBACK else service.spec.update) or UpdateConfig()
     if state_of(service) not in _ROLLBACK and settings_of(service.spec).canary is not None:
+        config = replace(config, order=UpdateOrder.START_FIRST)
+    if config.order is UpdateOrder.STOP_FIRST and _releases_with_overlap(view, service):
         config = replace(config, order=UpdateOrder.START_FIRST)
     if config.order is UpdateOrder.START_FIRST and (
         any(exclusive_volumes(view, member) for member in members_of(view, service))
@@ -78,6 +82,10 @@ def config_of(view: View, service: Service) -> UpdateConfig:
     ):
         return replace(config, order=UpdateOrder.STOP_FIRST)
     return config
+
+
+def _releases_with_overlap(view: View, service: Service) -> bool:
+    return service.release is not None and settings_of(service.spec).updates.switch and listens(view, service)
 
 
 def begin(tx: Transaction, service: Service, now: int) -> Service:

@@ -115,7 +115,7 @@ class Code(StrEnum):
     ROUTE_USERS = "route-users"
     """A route accepts no one, because the secret with its password is missing or invalid."""
     FAILING_REQUESTS = "failing-requests"
-    """All requests to a route have failed in the last minute."""
+    """Most requests to a route have failed in the last minute."""
     NO_SERVERS = "no-servers"
     """A route has no healthy task, and responds with the status 503."""
     CRON = "cron"

@@ -52,6 +52,22 @@ def active_release(view: View, stack: str) -> Release | None:
     return newest if newest is not None and newest.state in ACTIVE else None
 
 
+def is_past_watch(release: Release) -> bool:
+    """Return whether the new version has passed its watch, so that the release can no longer fail."""
+    return release.watch is not None and release.watch.is_over
+
+
+def former_address(view: View, service: Service, network_id: str) -> str:
+    """Return the IPv4 address that the last removed service of this name had in the network; empty if unknown."""
+    stack = service.spec.labels.get(STACK)
+    for release in releases_of(view, stack) if stack else ():
+        for former in release.removed:
+            if former.name == service.spec.name:
+                own = (item.address for item in former.virtual_ips if item.network_id == network_id)
+                return next(own, "").partition("/")[0]
+    return ""
+
+
 def expiry_of(view: View, stack: str) -> Expiry | None:
     """Return when the stack is removed; None if it has no ttl, or neither services nor volumes any more."""
     release = newest_release(view, stack)

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from core import model
 from core.model.routes import Route
-from core.settings import autoscale, canary, cron, ready, sidecars, volumes
+from core.settings import autoscale, canary, cron, ready, sidecars, updates, volumes
 from core.settings.label_families import AnyFamily
 
 
@@ -67,7 +67,7 @@ FIELDS: dict[type, Fields] = {
     model.EndpointSpec: Fields("mode ports"),
     model.PortConfig: Fields("name protocol target_port publish_mode host_ip", "published_port"),
     model.ServiceDependency: Fields("condition required", "service"),
-    Route: Fields("path port protocol sticky allow idempotent", "host redirects tls password"),
+    Route: Fields("path port protocol sticky allow idempotent check", "host redirects tls password"),
     model.NetworkSpec: Fields(
         "driver internal attachable ipv6 ipam_driver", "name labels options", "ingress ipam_options subnets"
     ),
@@ -89,7 +89,7 @@ def _labels_of(*families: AnyFamily) -> str:
 RESERVED_LABELS = ("pyswarm.", "io.pyswarm.", "com.docker.swarm.", "traefik.")
 """A label that begins like this, in any case, must be in LABELS. Traefik's labels would bypass the team's domains."""
 LABELS = {
-    "service": _labels_of(autoscale.FAMILY, canary.FAMILY, cron.FAMILY, ready.FAMILY, sidecars.FAMILY)
+    "service": _labels_of(autoscale.FAMILY, canary.FAMILY, cron.FAMILY, ready.FAMILY, sidecars.FAMILY, updates.FAMILY)
     + " pyswarm.route.* pyswarm.ordered pyswarm.proxy-protocol pyswarm.shared-paths"
     + " pyswarm.one-off pyswarm.one-off-stack pyswarm.one-off-terminal",
     "container": "",

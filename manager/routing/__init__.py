@@ -15,5 +15,5 @@ server's agent limits this wait.
 
 A canary task shares its slot with an old task, whose spec stays in `previous_spec`. `canary.py` judges the routers'
 counts, and keeps the step in `Service.canary`, so a new leader continues. Stored counts keep the service's version, so
-that users' updates do not fail.
+that users' updates do not fail. A release uses the same tasks and state for its switch (`switch.py`).
 """

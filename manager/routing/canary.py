@@ -1,21 +1,23 @@
-"""Runs the steps of canary updates: starts new tasks beside the old ones, and promotes them or rolls them back."""
+"""Runs canary updates and switches: starts new tasks beside the old ones, and promotes them or rolls them back."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from math import ceil, sqrt
+from math import ceil
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.model import CanaryStatus, Service, Task, TaskState, UpdateState, UpdateStatus
+from core.model import CanaryStatus, Release, Service, Task, TaskState, UpdateState, UpdateStatus
 from core.model.traffic import RouteCounts
 from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.orchestrator.rollout import PLACEMENT_LIMIT
 from manager.orchestrator.update_status import CANARY_FAILED, early_end
-from manager.queries.tasks import ended_by_itself, is_live, is_running, is_wanted, new_task, replicas_of, was_evicted
-from manager.routing.canary_status import fail, promote
-from manager.routing.traffic import ServiceTraffic
+from manager.queries.releases import services_of
+from manager.queries.tasks import ended_by_itself, is_live, is_running, is_wanted, replicas_of, was_evicted
+from manager.routing.canary_status import fail, promote, start_canaries
+from manager.routing.switch import advance_switch
+from manager.routing.traffic import REPORT_DELAY, ServiceTraffic, is_clearly_worse
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 
@@ -27,12 +29,8 @@ _STORE_PERIOD = 3 * SECOND
 """The shortest time (ns) between two writes that change only the counts."""
 OPENING_TIME = 60 * SECOND
 """For how long (ns) a canary may refuse connections. Without a health check, a task runs before its port is open."""
-_STANDARD_ERRORS = 3
-"""How clearly the old tasks must do better where chance could explain a difference."""
 _MIN_ABORTS = 5
 """Fewer aborts never cause a rollback, because clients also leave for their own reasons."""
-_REPORT_DELAY = 2 * SECOND
-"""The time (ns) within which routers report the end of a request."""
 
 Traffic = Callable[[str], ServiceTraffic]
 """Returns the sums of a service's requests. They never decrease, but each leader has its own."""
@@ -86,6 +84,8 @@ class CanarySupervisor:
                 self._services.add(item.id)
             elif isinstance(item, Task) and item.service_id in self._observed:
                 self._services.add(item.service_id)
+            elif isinstance(item, Release):  # a switch waits for its release
+                self._services.extend(service.id for service in services_of(tx, item.stack).values() if service.canary)
         self._services.extend(self._timers.take_due(now))
         # There is no limit on the services of one step, so that no failed canary is restarted before it is seen.
         # A full transaction also stops the restarts.
@@ -96,20 +96,26 @@ class CanarySupervisor:
 
     def _process(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
         service = tx.service(service_id)
-        settings = settings_of(service.spec).canary if service is not None else None
-        if service is None or service.canary is None or settings is None:
+        if service is None or service.canary is None:
             self._observed.pop(service_id, None)
             return
         canaries = [task for task in tx.tasks_of_service(service_id) if task.is_canary and is_wanted(task)]
         seen = self._observe(service_id, service.canary, canaries, now)
-        status = seen.status
+        settings = settings_of(service.spec).canary
         self._timers.set(service_id, now + _PERIOD)
-        failure = (
-            _failed_task(canaries, seen.refusing_since, now)
-            or too_many_errors(status, settings)
-            or too_many_aborts(status, settings)
-        )
-        if failure:
+        if failure := _failed_task(canaries, seen.refusing_since, now):
+            fail(tx, service, failure, now)
+        elif service.canary.is_switch:
+            advance_switch(tx, service, canaries, self._ids, now)
+        elif settings is not None:
+            self._advance_steps(tx, service, settings, canaries, limit, now)
+
+    def _advance_steps(
+        self, tx: Transaction, service: Service, settings: Canary, canaries: Sequence[Task], limit: int, now: int
+    ) -> None:
+        seen = self._observed[service.id]
+        status = seen.status
+        if failure := too_many_errors(status, settings) or too_many_aborts(status, settings):
             fail(tx, service, failure, now)
             return
         running = sum(is_running(tx, task) for task in canaries)
@@ -122,11 +128,9 @@ class CanarySupervisor:
         needed = tasks_for(settings, status.step, replicas_of(service))
         missing = min(needed - len(canaries), limit - tx.mark)
         if missing > 0:
-            for slot in _free_slots(tx, service, canaries)[:missing]:
-                task = new_task(service, slot, "", self._ids, now, TaskState.RUNNING)
-                tx.create(replace(task, is_canary=True))
+            start_canaries(tx, service, _free_slots(tx, service, canaries)[:missing], self._ids, now)
         if tx.mark >= limit:
-            self._timers.set(service_id, now)
+            self._timers.set(service.id, now)
         if not status.step_started_at and 0 < needed <= running and not _has_earlier_canaries(tx, service, now):
             status = _started(status, settings.steps[status.step], now)
         message = _message(service, status, settings, now)
@@ -163,7 +167,7 @@ def too_many_errors(status: CanaryStatus, settings: Canary) -> str:
     if 100 * status.errors <= settings.max_errors * status.requests:
         return ""
     old_tasks_fail = 100 * status.old_errors > settings.max_errors * status.old_requests
-    if old_tasks_fail and not _is_clearly_worse(status.errors, status.requests, status.old_errors, status.old_requests):
+    if old_tasks_fail and not is_clearly_worse(status.errors, status.requests, status.old_errors, status.old_requests):
         return ""
     compared = f", and {status.old_errors} of {status.old_requests} to the old tasks" if status.old_requests else ""
     return (
@@ -180,19 +184,13 @@ def too_many_aborts(status: CanaryStatus, settings: Canary) -> str:
     total, old_total = status.requests + status.aborts, status.old_requests + status.old_aborts
     if total < MIN_REQUESTS or status.aborts < _MIN_ABORTS or 100 * status.aborts <= settings.max_errors * total:
         return ""
-    if old_total and not _is_clearly_worse(status.aborts, total, status.old_aborts, old_total):
+    if old_total and not is_clearly_worse(status.aborts, total, status.old_aborts, old_total):
         return ""
     compared = f", and on {status.old_aborts} of {old_total} to the old tasks" if old_total else ""
     return (
         f"{CANARY_FAILED}clients gave up on {status.aborts} of {total} requests to the new tasks "
         f"({100 * status.aborts / total:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
     )
-
-
-def _is_clearly_worse(bad: int, total: int, old_bad: int, old_total: int) -> bool:
-    """Return whether the first rate is higher than the second by a two-proportion z-test."""
-    both = (bad + old_bad) / (total + old_total)
-    return bad / total - old_bad / old_total > _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / total + 1 / old_total))
 
 
 def _started(status: CanaryStatus, share: int, now: int) -> CanaryStatus:
@@ -205,7 +203,7 @@ def _started(status: CanaryStatus, share: int, now: int) -> CanaryStatus:
 def _has_earlier_canaries(view: View, service: Service, now: int) -> bool:
     """Return whether routers may still report requests of stopped canaries, which would count against the new ones."""
     stopped = (task for task in view.tasks_of_service(service.id) if task.is_canary and not is_wanted(task))
-    return any(is_running(view, task) or now < task.meta.updated_at + _REPORT_DELAY for task in stopped)
+    return any(is_running(view, task) or now < task.meta.updated_at + REPORT_DELAY for task in stopped)
 
 
 def _with_counts(status: CanaryStatus, new: RouteCounts, old: RouteCounts) -> CanaryStatus:

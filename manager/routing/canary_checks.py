@@ -23,9 +23,11 @@ def check_canary(view: View, spec: ServiceSpec, service: Service | None) -> None
     """
     if FAMILY.checked(spec) is None:
         return
-    if reason := _obstacle(spec) or _exclusive_volume(view, spec):
+    if reason := obstacle(spec) or _lack_of_routes(spec) or _exclusive_volume(view, spec):
         raise InvalidArgument(f"service {spec.name} cannot have a canary, because {reason}, or leave out the canary")
-    if service is not None and needs_canary(view, service, spec) and (change := _shared_change(view, service, spec)):
+    if service is None or not needs_canary(view, service, spec):
+        return
+    if change := shared_change(view, old_spec(service), spec):
         raise InvalidArgument(
             f"a canary update of service {spec.name} cannot {change}, because the old tasks keep serving: "
             "leave out the canary for this update"
@@ -41,11 +43,10 @@ def promote_service(tx: Transaction, ref: str, now: int, by: str = "") -> None:
     promote(tx, service, f"the canary was promoted by {by or 'hand'}", now)
 
 
-def _obstacle(spec: ServiceSpec) -> str:
+def obstacle(spec: ServiceSpec) -> str:
+    """Return why the service cannot have a second task in each slot, with advice; empty if it can."""
     if spec.mode is not ServiceMode.REPLICATED:
         return f"it is {'a job' if spec.mode.is_job else 'global'}: use a replicated service"
-    if not route_fields(spec.labels):
-        return "it has no route whose requests could be divided: add a route"
     if is_ordered(spec):
         return f"an ordered service runs one task in each slot: remove the label {ORDERED}"
     if (spec.replicas or 0) > MAX_REPLICAS:
@@ -55,6 +56,10 @@ def _obstacle(spec: ServiceSpec) -> str:
     if any(port.publish_mode is PublishMode.HOST for port in (spec.endpoint or EndpointSpec()).ports):
         return "a port in host mode would send new tasks more than their share: publish it in ingress mode"
     return ""
+
+
+def _lack_of_routes(spec: ServiceSpec) -> str:
+    return "" if route_fields(spec.labels) else "it has no route whose requests could be divided: add a route"
 
 
 def _exclusive_volume(view: View, spec: ServiceSpec) -> str:
@@ -70,9 +75,8 @@ def _exclusive_volume(view: View, spec: ServiceSpec) -> str:
     return ""
 
 
-def _shared_change(view: View, service: Service, spec: ServiceSpec) -> str:
-    """Return a change that would affect the old tasks too, or an empty string."""
-    old = old_spec(service)
+def shared_change(view: View, old: ServiceSpec, spec: ServiceSpec) -> str:
+    """Return a change from `old` to `spec` that would affect the old tasks too, or an empty string."""
     before, after = old.endpoint or EndpointSpec(), spec.endpoint or EndpointSpec()
     if before.mode is not after.mode or set(before.ports) != set(after.ports):
         return "change its published ports or its endpoint mode"

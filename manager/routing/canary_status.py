@@ -5,14 +5,17 @@ it, and its secrets, configs, networks and images are kept. Each end changes the
 transaction, because the routers must never see tasks of both specs without a share.
 """
 
+from collections.abc import Iterable
 from dataclasses import replace
 
+from core.ids import IdSource
 from core.model import CanaryStatus, Service, ServiceSpec, TaskState, UpdateOrder, UpdateState, UpdateStatus
 from core.settings.routes import PREFIX
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import config_of, roll_back
+from manager.queries.releases import has_same_settings
 from manager.queries.route_owners import route_conflict
-from manager.queries.tasks import is_live, is_running, is_wanted, replaces_tasks, want
+from manager.queries.tasks import is_live, is_running, is_wanted, new_task, replaces_tasks, want
 from manager.state.store import Transaction, View
 
 
@@ -42,7 +45,8 @@ def store_update(tx: Transaction, before: Service, after: Service) -> None:
         tx.update(replace(after, canary=CanaryStatus(before.spec_version)) if is_needed else after)
         return
     old = old_spec(before)
-    if replaces_tasks(before.spec.task, after.spec.task):
+    ends_switch = before.canary.is_switch and not has_same_settings(before.spec, after.spec)
+    if ends_switch or replaces_tasks(before.spec.task, after.spec.task):
         stop_canaries(tx, before)
         status = CanaryStatus(before.canary.old_version) if is_needed else None
         tx.update(replace(after, previous_spec=old, canary=status))
@@ -51,7 +55,9 @@ def store_update(tx: Transaction, before: Service, after: Service) -> None:
         old = replace(old, replicas=after.spec.replicas)  # a rollback must not undo the scaling
     after = replace(after, previous_spec=old, update_status=before.update_status)
     former, wanted = settings_of(before.spec).canary, settings_of(after.spec).canary
-    if former is None or wanted is None or not is_needed:
+    if before.canary.is_switch:
+        tx.update(after)
+    elif former is None or wanted is None or not is_needed:
         promote(tx, after, "the canary was ended", before.meta.updated_at)
     elif former.steps != wanted.steps:
         share = min(before.canary.share, wanted.steps[0])
@@ -75,9 +81,21 @@ def promote(tx: Transaction, service: Service, reason: str, now: int) -> None:
         for old in [old for old in tx.tasks_of_slot(service.id, task.slot) if runs and not old.is_canary]:
             want(tx, old, TaskState.SHUTDOWN)
         tx.change(task, is_canary=False)
-    started_at = service.update_status.started_at if service.update_status else now
-    status = UpdateStatus(UpdateState.UPDATING, started_at, message=f"update in progress: {reason}")
+    continue_rolling(tx, service, reason, now)
+
+
+def continue_rolling(tx: Transaction, service: Service, reason: str, now: int) -> None:
+    """End the canary update, and leave the remaining old tasks to a rolling update."""
+    status = in_progress(service, reason, now)
     tx.update(replace(service, canary=None, spec_version=service.spec_version + 1, update_status=status))
+
+
+def in_progress(service: Service, reason: str, now: int) -> UpdateStatus:
+    """Return the status of the service's update or rollback, with `reason` in its message."""
+    status = service.update_status or UpdateStatus(started_at=now)
+    if status.state is UpdateState.ROLLBACK_STARTED:
+        return replace(status, message=f"rollback in progress: {reason}")
+    return UpdateStatus(UpdateState.UPDATING, status.started_at, message=f"update in progress: {reason}")
 
 
 def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
@@ -94,3 +112,9 @@ def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
 def stop_canaries(tx: Transaction, service: Service) -> None:
     for task in [task for task in tx.tasks_of_service(service.id) if task.is_canary]:
         want(tx, task, TaskState.SHUTDOWN)
+
+
+def start_canaries(tx: Transaction, service: Service, slots: Iterable[int], ids: IdSource, now: int) -> None:
+    for slot in slots:
+        task = new_task(service, slot, "", ids, now, TaskState.RUNNING)
+        tx.create(replace(task, is_canary=True))

@@ -16,8 +16,9 @@ from core.settings.service import settings_of
 
 
 class _Claim(NamedTuple):
-    """Sorts by the age of the service."""
+    """Sorts by the age of the service, with passive services last."""
 
+    is_passive: bool
     created_at: int
     service_id: str
     owner: str
@@ -78,4 +79,4 @@ class RouteClaims:
 def _claims_of(service: Service) -> Iterator[tuple[Route, _Claim]]:
     owner = service.spec.labels.get(STACK) or service.id
     for route in settings_of(service.spec).routes:
-        yield route, _Claim(service.meta.created_at, service.id, owner, route.tls)
+        yield route, _Claim(service.is_passive, service.meta.created_at, service.id, owner, route.tls)

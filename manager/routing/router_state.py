@@ -10,6 +10,7 @@ from core.settings.canary import share_of
 from core.settings.passwords import closed_for_earlier_routers
 from core.settings.routes import is_router
 from manager.networks.change_log import Log
+from manager.queries.clients import has_switched
 from manager.queries.sidecars import main_task_of
 from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
@@ -125,7 +126,7 @@ class RouterTable:
             else:
                 self._note_task(view, item, outdated)
         elif isinstance(item, Service):
-            if is_deleted or not isinstance(old, Service) or old.spec_version != item.spec_version:
+            if is_deleted or _changes_servers(event, item):
                 services, hosts = self._claims.put(item, is_deleted)
                 outdated.specs |= services
                 if item.id in self._routed:
@@ -232,6 +233,14 @@ class RouterTable:
     def _changed(self, version: int) -> None:
         self.version = version
         self._messages.clear()
+
+
+def _changes_servers(event: Event, service: Service) -> bool:
+    """Return whether the event may change the service's routes, or the tasks that serve them."""
+    old = event.old
+    if not isinstance(old, Service):
+        return True
+    return old.spec_version != service.spec_version or old.is_passive != service.is_passive or has_switched(event)
 
 
 def _settings_of(view: View) -> RouterSettings:

@@ -6,6 +6,7 @@ from core.model import PortConfig, Service, Task
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.settings.service import settings_of
+from manager.queries.clients import has_active_version, is_switching
 from manager.queries.ingress_network import route_address
 from manager.queries.sidecars import may_serve
 from manager.queries.tasks import is_dirty, is_running, is_wanted
@@ -25,8 +26,9 @@ class ServiceServers:
     def update(self, view: View, service: Service, task_id: str) -> bool:
         """Add the task if it is running, healthy and reachable, or else remove it. Return whether this is a change."""
         task, old = view.task(task_id), self.servers.pop(task_id, None)
-        if task is not None and _is_healthy(view, task) and (address := route_address(view, task)):
-            self.servers[task_id] = RouteServer(task_id, address, task.is_canary, self._ports_of(view, task, service))
+        if task is not None and _gets_requests(view, task, service) and (address := route_address(view, task)):
+            has_share = task.is_canary and not is_switching(service)
+            self.servers[task_id] = RouteServer(task_id, address, has_share, self._ports_of(view, task, service))
         return self.servers.get(task_id) != old
 
     def _ports_of(self, view: View, task: Task, service: Service) -> Mapping[str, int]:
@@ -45,11 +47,16 @@ def server_of(view: View, task: Task, service: Service, routes: Sequence[Route])
     return found.servers.get(task.id)
 
 
-def _is_healthy(view: View, task: Task) -> bool:
-    """An agent removes the container's address from the status of an unhealthy task."""
+def is_healthy(view: View, task: Task) -> bool:
+    """Return whether the task can serve. An agent removes the address from the status of an unhealthy task."""
     container = task.status.container
     has_address = container is not None and container.address != ""
     return has_address and is_wanted(task) and is_running(view, task) and may_serve(view, task)
+
+
+def _gets_requests(view: View, task: Task, service: Service) -> bool:
+    """Return whether the routers know the task. In a switch, they know one version; with steps, both."""
+    return is_healthy(view, task) and (has_active_version(service, task) or not is_switching(service))
 
 
 def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Mapping[str, int]:

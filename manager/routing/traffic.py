@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
+from math import sqrt
 from typing import NamedTuple
 
 from core.clock import SECOND
@@ -16,9 +17,14 @@ from manager.state.store import Commit, Store
 
 _RECENT = 60 * SECOND
 _BUCKET = 5 * SECOND
-LONGEST_RECENT = _RECENT + _BUCKET
-"""The age (ns) of the oldest request that a route's recent counts may include."""
+_LATEST = 10 * SECOND
+LONGEST_LATEST = _LATEST + _BUCKET
+"""The age (ns) of the oldest request that a route's latest counts may include."""
+REPORT_DELAY = 2 * SECOND
+"""The time (ns) within which routers report the end of a request."""
 _MAX_COUNT = 2**32
+_STANDARD_ERRORS = 3
+"""How clearly the old tasks must do better where chance could explain a difference."""
 
 
 class ServiceTraffic(NamedTuple):
@@ -44,8 +50,8 @@ class _RouteRow:
             counts += self.buckets.pop()[1]
         self.buckets.append((start, counts))
 
-    def recent(self, now: int) -> RouteCounts:
-        return sum((counts for start, counts in self.buckets if start + _BUCKET > now - _RECENT), RouteCounts())
+    def since(self, time: int) -> RouteCounts:
+        return sum((counts for start, counts in self.buckets if start + _BUCKET > time), RouteCounts())
 
 
 @dataclass(slots=True)
@@ -113,9 +119,9 @@ class TrafficTable:
 
     def _routes(self, service_id: str, now: int) -> Iterator[RouteStatus]:
         for key, row in self._services[service_id].routes.items():
-            recent, refusing = row.recent(now), self._refusing(service_id, row)
+            recent, refusing = row.since(now - _RECENT), self._refusing(service_id, row)
             if refusing or recent != RouteCounts():
-                yield RouteStatus(service_id, key, recent, tuple(sorted(refusing)))
+                yield RouteStatus(service_id, key, recent, tuple(sorted(refusing)), row.since(now - _LATEST))
 
     def _refusing(self, service_id: str, row: _RouteRow) -> frozenset[str]:
         reported = (task for (node, _), ids in row.refusing.items() if self._runs_router(node) for task in ids)
@@ -147,6 +153,12 @@ class TrafficTable:
                 row = known.routes[route.key]
                 if row.port != route.port:
                     row.port, row.refusing = route.port, {}
+
+
+def is_clearly_worse(bad: int, total: int, old_bad: int, old_total: int) -> bool:
+    """Return whether the first rate is higher than the second by a two-proportion z-test."""
+    both = (bad + old_bad) / (total + old_total)
+    return bad / total - old_bad / old_total > _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / total + 1 / old_total))
 
 
 def _counts_of(report: RouteTraffic) -> RouteCounts:

@@ -127,7 +127,7 @@ class Manager:
             replicator,
             clock,
             lambda: (
-                ReleaseSupervisor(new_id, self._routing_status),
+                ReleaseSupervisor(new_id, self._routing_status, self.traffic.totals),
                 *new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals, self._readings),
             ),
         )

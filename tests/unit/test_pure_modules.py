@@ -14,7 +14,7 @@ PURE_MODULES = {
     "core/model": "secrets_and_configs",
     "core/settings": "acme autoscale backup_credentials canary cron cron_times defaults engine_needs label_families"
     " log_limit paths proxy_protocol ready retention routes"
-    " run_options service sidecars socket_mounts task_template volumes",
+    " run_options service sidecars socket_mounts task_template updates volumes",
     "core/transport": "client_addresses port_table",
     "ingress": "plan",
     "ingress/dns": "table wire",
@@ -34,9 +34,9 @@ PURE_MODULES = {
     "manager/notifications": "*",
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths releases"
-    " data team_fields team_references team_rules teams",
+    " clients data handover team_fields team_references team_rules teams",
     "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
-    " router_state servers settings traffic",
+    " router_state servers settings switch traffic",
     "manager/routing/certificates": "findings",
     "manager/routing/certificates/acme": "addresses failure validation",
     "manager/scheduler": "*",
@@ -55,7 +55,7 @@ PURE_MODULES = {
     "pyswarm/client/compose": "builds document dotenv families fixed_addresses interpolation merge mounts names"
     " networks normal output readings section services shell_words start_order templates"
     " unsupported yaml_events",
-    "pyswarm/client/deployment": "existing_networks options port_order reporter",
+    "pyswarm/client/deployment": "existing_networks options outages port_order reporter",
     "pyswarm/client/hosts": "facts",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/migration": "copies handover leftovers mounts nodes notes pins places remnants specs startup"

@@ -54,6 +54,10 @@ class Controller(Protocol):
         """
         ...
 
+    async def until_idle(self) -> None:
+        """Wait until the container has no open requests on its TCP ports, or has ended."""
+        ...
+
     async def shutdown(self) -> None:
         """Stop the container if it exists. Send its stop signal first, and kill it after its grace period."""
         ...

@@ -19,7 +19,7 @@ from core.settings.routes import is_router
 from core.settings.service import settings_of
 from core.settings.sidecars import IPC
 from core.units import format_duration
-from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
+from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard, open_requests
 from worker.executor.backend import Backend
 from worker.executor.containers import Container, ContainerGone, MainContainer, NewContainer, NoImage, StartError
 from worker.executor.files import TaskFiles
@@ -142,6 +142,12 @@ class ContainerController:
         finally:
             watching.cancel()
         await self._check(container)
+
+    async def until_idle(self) -> None:
+        container = await self._find()
+        status = self._observed.container or self._task.status.container
+        if container is not None and status is not None and not container.ended.done():
+            await open_requests.until_idle(status.pid)
 
     async def shutdown(self) -> None:
         await self._wait_for_change()

@@ -1,4 +1,4 @@
-"""Checks whether a task accepts clients: reads its sockets, and sends a request for its routes.
+"""Checks whether a task accepts clients: reads its sockets, and sends a request to its HTTP ports.
 
 The label `pyswarm.ready` (`core/settings/ready.py`) makes `ContainerController.start` wait for this check, so the task
 stays `starting`, and nothing else needs to know the check. The agent reports each result in `TaskStatus.readiness`.
@@ -31,6 +31,15 @@ _FIRST_PAUSE, _LONGEST_PAUSE, _LONGEST_WATCH_PAUSE = 0.05, 1.0, 10.0
 _FIRST_REPORT, _LONGEST_REPORT_PAUSE = 1.0, 15.0
 """Seconds. Each report is an entry of the Raft log, so a quick start has none, and a changing reason has few."""
 _RESPONSE_TIMEOUT, _PEER_TIMEOUT = 60.0, 5.0
+_PROBE_TIMEOUT = 2.0
+"""Seconds after which a port counts as one without HTTP."""
+_OTHER_PORT_TIME = 10.0
+"""If no port is named, a task that listens only on other ports than the running one is ready after this time (s)."""
+_NOT_HTTP = frozenset(
+    {21, 22, 25, 53, 110, 143, 389, 465, 587, 636, 993, 995, 1025, 1883, 2181, 2222, 4222, 4369, 5672, 9092}
+    | {1433, 1521, 3306, 5432, 6379, 6432, 7687, 9042, 11211, 26257, 26379, 27017, 33060}
+)
+"""The usual ports of databases, queues, mail servers and the like. They would log a request as an error."""
 _STATUS_LINE = re.compile(rb"HTTP/\d\.\d (\d{3})")
 
 
@@ -40,17 +49,22 @@ class ReadinessCheck:
     def __init__(self, task: Task, pid: int, ports: frozenset[int]) -> None:
         self._task, self._pid, self._ports = task, pid, ports
         self._peers = task.peers or Peers()
-        routes = sorted(settings_of(task.spec).routes, key=lambda route: len(route.path), reverse=True)
+        routes = sorted(settings_of(task.spec).routes, key=lambda route: (bool(route.check), -len(route.path)))
         self._routes = {route.port: route for route in routes}
-        """For each port, the route with the shortest path."""
+        """For each port, the route with a `check`, or else the one with the shortest path."""
         published = (port.target_port for port in task.ports if port.publish_mode is PublishMode.INGRESS)
         self._through_ingress = {*self._routes, *published}
-        self.latest = Readiness(port=min(self._routes or ports, default=0))
+        self._awaited = ports or frozenset(self._peers.ports)
+        """Without routes, the task must listen on one of these."""
+        self._peer_serves: dict[int, bool] = {}
+        """Whether the running task responds to HTTP with a status below 500, by port."""
+        self.latest = Readiness(port=min(self._routes or self._awaited, default=0))
+        self._other_port_since: float | None = None
 
     @property
     def holds_task(self) -> bool:
         """Whether the task must wait. A port without a route may be unused, unless another task has opened it."""
-        return bool(self._routes or (self._ports and self._peers.listen))
+        return bool(self._routes or self._peers.ports or (self._ports and self._peers.listen))
 
     async def until_ready(self, report: Callable[[Readiness], None]) -> None:
         """Return when the task is ready. Meanwhile, call `report` when the reason has changed."""
@@ -82,7 +96,7 @@ class ReadinessCheck:
     async def of_sockets(self, port: int = 0) -> Readiness:
         """Return the readiness of `port`, or of any of the label's ports, without a connection."""
         sockets = await asyncio.to_thread(listeners_of, self._pid) or ()
-        return ready.of_sockets(self._task, sockets, [port] if port else self._ports, self._through_ingress)
+        return ready.of_sockets(self._task, sockets, [port] if port else self._awaited, self._through_ingress)
 
     async def _keep_reporting(self, report: Callable[[Readiness], None]) -> None:
         reported, pause = None, _FIRST_REPORT
@@ -94,25 +108,66 @@ class ReadinessCheck:
 
     async def _check(self) -> Readiness:
         if not self._routes:
-            return await self.of_sockets()
+            return await self._check_ports()
         for route in self._routes.values():
             if (found := await self._check_route(route)).state is not ReadyState.READY:
                 break
         return found
 
+    async def _check_ports(self) -> Readiness:
+        """Check that the task listens, and that it responds to HTTP on each port on which the running task does."""
+        found = await self.of_sockets()
+        if found.state is not ReadyState.READY:
+            return self._with_moved_port(found)
+        for port in sorted(self._awaited.intersection(found.open_ports)):
+            route = Route(host="localhost", port=port, tls=OFF)
+            if await self._does_peer_serve(route):
+                response = await self._check_response(route, replace(found, port=port))
+                if response.state is not ReadyState.READY:
+                    return response
+        return found
+
+    def _with_moved_port(self, found: Readiness) -> Readiness:
+        """Return READY for a task without named ports that has listened on another port for a while."""
+        if self._ports or not found.open_ports:
+            return found
+        self._other_port_since = self._other_port_since or time.monotonic()
+        if time.monotonic() < self._other_port_since + _OTHER_PORT_TIME:
+            return found
+        return replace(found, state=ReadyState.READY, port=found.open_ports[0], address="")
+
+    async def _does_peer_serve(self, route: Route) -> bool:
+        """Ask the running task once. Stop-first services, such as databases, have no such task."""
+        if not self._peers.keeps_running or route.port in _NOT_HTTP:
+            return False
+        if route.port not in self._peer_serves:
+            status = await self._status(self._peers.address, route, _PROBE_TIMEOUT)
+            self._peer_serves[route.port] = status is not None and status < HTTPStatus.INTERNAL_SERVER_ERROR
+        return self._peer_serves[route.port]
+
     async def _check_route(self, route: Route) -> Readiness:
         found = await self.of_sockets(route.port)
         if found.state is not ReadyState.READY or route.protocol == H2C:
             return found
+        return await self._check_response(route, found)
+
+    async def _check_response(self, route: Route, found: Readiness) -> Readiness:
+        """Return `found` if the task responds well to a request for the route, or else the reason."""
         silent = replace(found, state=ReadyState.NO_RESPONSE)
         if self.latest.state is not ReadyState.SERVER_ERROR:
             self.latest = silent  # a server that loads its application holds the request
-        status = await self._status(ready.ingress_address(self._task) or "127.0.0.1", route, _RESPONSE_TIMEOUT)
+        status = await self._status(self._own_address(route.port), route, _RESPONSE_TIMEOUT)
         if status is None:
             return silent
         if status < HTTPStatus.INTERNAL_SERVER_ERROR or await self._is_error_usual(route):
             return found
         return replace(found, state=ReadyState.SERVER_ERROR, http_status=status)
+
+    def _own_address(self, port: int) -> str:
+        """Return the task's address at which the port's clients arrive."""
+        if port in self._through_ingress or not self._task.addresses:
+            return ready.ingress_address(self._task) or "127.0.0.1"
+        return self._task.addresses[0].address.partition("/")[0]
 
     async def _is_error_usual(self, route: Route) -> bool:
         """Return whether an older task responds with a server error too, or if none responds to a restart."""
@@ -153,7 +208,7 @@ class ReadinessCheck:
 def _http_request(method: str, route: Route, host: str) -> bytes:
     scheme = "http" if route.tls == OFF else "https"
     return (
-        f"{method} {route.path} HTTP/1.1\r\n"
+        f"{method} {route.check or route.path} HTTP/1.1\r\n"
         f"Host: {host}\r\n"
         "User-Agent: pyswarm-ready\r\n"
         "Accept: */*\r\n"

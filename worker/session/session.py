@@ -57,8 +57,8 @@ class Handler(Protocol):
         """These tasks may start now, because the other nodes have received the tasks' addresses."""
         ...
 
-    def on_draining(self, task_ids: list[str]) -> None:
-        """These tasks must stop, but clients may still wait for their responses."""
+    def on_draining(self, task_ids: list[str], timeouts: dict[str, int]) -> None:
+        """These tasks must stop, but routers may wait for their responses. For `timeouts`, see `Worker.drain`."""
         ...
 
     def on_released(self, task_ids: list[str]) -> None:
@@ -215,7 +215,7 @@ class Session:
             self._handler.on_incremental(tasks, list(assignments.removed))
         self._applied = assignments.results_in
         self._handler.on_connected(list(assignments.connected))
-        self._handler.on_draining(list(assignments.draining))
+        self._handler.on_draining(list(assignments.draining), dict(assignments.drain_timeouts))
         self._handler.on_released(list(assignments.released))
 
     async def _write(self) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 
 from core.clock import SECOND, Clock
@@ -49,6 +50,8 @@ class TaskManager:
         self._released = False
         self._release_timer: asyncio.TimerHandle | None = None
         self._is_draining = False
+        self._requests_deadline = 0.0
+        """The event loop's time until which the stop signal waits for open requests; 0 if it does not wait."""
         self._step: machine.Step | None = None
         self._interrupted = False
         """Whether `_runner` was cancelled because a shutdown must replace the running step."""
@@ -90,13 +93,19 @@ class TaskManager:
         self._awaits_client = False
         self._run_next_step()
 
+    def allow_requests(self, seconds: float) -> None:
+        """Let the stop signal wait for open requests, for at most this time from the first call."""
+        if not self._requests_deadline:
+            self._requests_deadline = asyncio.get_running_loop().time() + seconds
+
     def drain(self) -> None:
-        """Extend the wait for `release` once by the grace period, so that requests from routers can end."""
+        """Extend the wait for `release` once by at least the grace period, so that requests from routers can end."""
         if self._release_timer is not None and not self._is_draining:
             self._is_draining = True
             self._release_timer.cancel()
-            limit = RELEASE_LIMIT + grace_period(self.task.spec.container) / SECOND
-            self._release_timer = asyncio.get_running_loop().call_later(limit, self.release)
+            loop = asyncio.get_running_loop()
+            grace_end = loop.time() + RELEASE_LIMIT + grace_period(self.task.spec.container) / SECOND
+            self._release_timer = loop.call_at(max(grace_end, self._requests_deadline), self.release)
 
     def release(self) -> None:
         """Allow the task to stop. Call this when no node sends new connections to the task any more."""
@@ -168,6 +177,10 @@ class TaskManager:
             await self._retry(self.controller.shutdown)
 
     async def _shutdown(self) -> None:
+        if self._requests_deadline and self.status.state is TaskState.RUNNING:
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(self._requests_deadline):
+                    await self.controller.until_idle()
         await self._groups.before_stop(self)
         await self.controller.shutdown()
         self._has_stopped = True

@@ -6,7 +6,7 @@ from collections.abc import Collection, Coroutine, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from core.clock import Clock
+from core.clock import SECOND, Clock
 from core.logs import logger
 from core.model import Task, TaskState, TaskStatus
 from worker.database import Database
@@ -96,8 +96,14 @@ class Worker:
             if task_id in self._managers:
                 self._managers[task_id].connect()
 
-    def drain(self, task_ids: Iterable[str]) -> None:
-        """Let these tasks wait longer for their release. Routers may still wait for their responses."""
+    def drain(self, task_ids: Iterable[str], timeouts: Mapping[str, int]) -> None:
+        """Let these tasks wait longer for their release. Routers may still wait for their responses.
+
+        `timeouts` has the time (ns) for which the stop signal of a task may wait for any open request.
+        """
+        for task_id, timeout in timeouts.items():
+            if task_id in self._managers:
+                self._managers[task_id].allow_requests(timeout / SECOND)
         for task_id in task_ids:
             if task_id in self._managers:
                 self._managers[task_id].drain()

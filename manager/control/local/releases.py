@@ -67,7 +67,7 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
         """Advance the stack's release until it has to wait."""
 
         def advance(tx: Transaction) -> bool:
-            return steps.advance(tx, stack, new_id, self._routing, self._clock.now(), may_expire=False)
+            return steps.advance(tx, stack, steps.Leader(new_id, self._routing), self._clock.now(), may_expire=False)
 
         with suppress(PyswarmError):  # the release is stored, so the next leader continues it
             while await self._replicator.update(advance):

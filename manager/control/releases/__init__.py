@@ -7,11 +7,15 @@ and their order. The specs are compressed, and are not repeated when its state c
 on a copy of the store. Then it stores the networks, secrets, configs and the release, in one entry unless the files are
 large. The controller runs before the orchestrators.
 
-Progress is not stored. `Service.release` says which release has set a service's spec, and the rest follows from the
-tasks, so a new leader continues. A user's update clears this mark and supersedes the release in the same transaction,
-unless it only scales (`manager/control/superseding.py`). A one-shot service that is no job gets a forced update for
-each run, so that no earlier task counts as its result. `Service.halted` ends its retries. The clean-ups of images and
-of old secret versions keep what `pins` names.
+Of its progress, only the end of the watch is stored. `Service.release` says which release has set a service's spec,
+and the rest follows from the tasks, so a new leader continues. A user's update clears this mark and supersedes the
+release in the same transaction, unless it only scales (`manager/control/superseding.py`). A one-shot service that is
+no job gets a forced update for each run, so that no earlier task counts as its result. `Service.halted` ends its
+retries. The clean-ups of images and of old secret versions keep what `pins` names.
+
+Under the policy `safe`, a release has a `watch`, and takes nothing away before it has passed it. Services keep their
+old tasks (`manager/routing/switch.py`), removals come last (`removals.py`), and a renamed service gets its routes and
+ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, and ends the watch.
 
 `Release.backups` records which backups a release has requested before its migration, and then their snapshots
 (`backups.py`). No service gets its spec until all are complete.

@@ -8,8 +8,11 @@ from core.model import Cluster, Release, Service, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS
 from manager.control.releases.expiry import remove_expired
-from manager.control.releases.steps import Routing, advance
+from manager.control.releases.renames import end_handovers
+from manager.control.releases.steps import Leader, Routing, advance
+from manager.control.releases.watch import Watches
 from manager.queries.releases import active_release, expiry_of, last_change, releases_of, restorable, services_of
+from manager.routing.canary import Traffic
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
 
 LEADER_GRACE = 60 * SECOND
@@ -25,15 +28,17 @@ _REMOVAL_PERIOD = 10 * SECOND
 class ReleaseSupervisor:
     """Implements `manager.state.controller_runner.Controller`."""
 
-    def __init__(self, ids: IdSource, routing: Routing) -> None:
-        self._ids = ids
-        self._routing = routing
+    def __init__(self, ids: IdSource, routing: Routing, traffic: Traffic) -> None:
+        self._watches = Watches(traffic)
+        self._leader = Leader(ids, routing, self._watches)
         self._started_at = 0
         self._due: dict[str, int] = {}
         """Maps stacks to the times of their next checks."""
         self._earliest: dict[str, int] = {}
         """Maps the stacks with an active release to the time before which no event causes a check."""
         self._empty_since: dict[str, int] = {}
+        self._with_handover: set[str] = set()
+        """The stacks that have a passive service."""
         self._paused_until = 0
 
     def start(self, tx: Transaction, now: int) -> int | None:
@@ -54,58 +59,86 @@ class ReleaseSupervisor:
         return max(min(self._due.values()), self._paused_until) if self._due else None
 
     def _stacks_of(self, view: View, event: Event) -> Sequence[str]:
+        """Return the stacks that the event may concern."""
         item = event.object
         if isinstance(item, Release):
             return [item.stack]
         if isinstance(item, Cluster) and isinstance(event.old, Cluster) and event.old.spec != item.spec:
             return [release.stack for release in view.all(Release)]
-        service = view.service(item.service_id) if self._earliest and isinstance(item, Task) else item
-        if not isinstance(service, Service) or (stack := service.spec.labels.get(STACK)) is None:
+        if isinstance(item, Task) and self._earliest:
+            service = view.service(item.service_id)
+            stack = service.spec.labels.get(STACK) if service else None
+            return [stack] if stack in self._earliest else ()
+        if not isinstance(item, Service) or STACK not in item.spec.labels:
             return ()
-        may_be_empty = event.kind is EventKind.DELETE or stack in self._empty_since
-        return [stack] if stack in self._earliest or (may_be_empty and service is item) else ()
+        stack = item.spec.labels[STACK]
+        is_followed = stack in self._earliest or stack in self._empty_since or stack in self._with_handover
+        return [stack] if is_followed or event.kind is EventKind.DELETE else ()
 
     def _check(self, tx: Transaction, stack: str, now: int) -> None:
         self._earliest.pop(stack, None)
-        expiry, grace_end = expiry_of(tx, stack), self._started_at + LEADER_GRACE
+        grace_end = self._started_at + LEADER_GRACE
+        expiry = expiry_of(tx, stack)
         if expiry is not None and now >= max(expiry.at, grace_end):
-            remove_expired(tx, stack, expiry, self._ids, now)
-            expiry = expiry_of(tx, stack)
-        if advance(tx, stack, self._ids, self._routing, now, may_expire=now >= grace_end):
-            self._due[stack] = self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
+            remove_expired(tx, stack, expiry, self._leader.ids, now)
+        if advance(tx, stack, self._leader, now, may_expire=now >= grace_end):
+            self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
+            self._due[stack] = self._paused_until
+        end_handovers(tx, stack)
         _tidy(tx, stack, now)
+        self._plan_next_check(tx, stack, now)
+
+    def _plan_next_check(self, tx: Transaction, stack: str, now: int) -> None:
         services = services_of(tx, stack).values()
         empty_since = self._empty_since.pop(stack, now)
+        self._with_handover.discard(stack)
+        if any(service.is_passive for service in services):
+            self._with_handover.add(stack)
         if active_release(tx, stack) is not None:
             # A check reads all tasks of the stack, so large stacks are checked less often.
             pause = sum(10 + len(tx.slots(service.id)) // 2 for service in services) * MILLISECOND
             self._earliest[stack] = now + pause
             self._due.setdefault(stack, now + max(_PERIOD, pause))
-        elif expiry is not None:
-            due = max(expiry.at, grace_end)  # without services, the expiry also ends when a user deletes the volumes
-            self._due.setdefault(stack, due if services and due > now else now + _REMOVAL_PERIOD)
-        elif not services and (releases := releases_of(tx, stack)):
-            if now < empty_since + KEPT_AFTER_REMOVAL:
-                self._empty_since[stack] = empty_since
-                self._due[stack] = empty_since + KEPT_AFTER_REMOVAL
-            else:
-                for release in releases:
-                    tx.delete(Release, release.id)
+            return
+        self._watches.forget(stack)
+        if expiry := expiry_of(tx, stack):
+            due = max(expiry.at, self._started_at + LEADER_GRACE)
+            if not services or due <= now:  # the expiry also ends when a user deletes the volumes
+                due = now + _REMOVAL_PERIOD
+            self._due.setdefault(stack, due)
+        elif not services:
+            self._delete_releases(tx, stack, empty_since, now)
+
+    def _delete_releases(self, tx: Transaction, stack: str, empty_since: int, now: int) -> None:
+        """Delete the releases of a stack without services, or plan this if they must stay for a while."""
+        releases = releases_of(tx, stack)
+        if releases and now < empty_since + KEPT_AFTER_REMOVAL:
+            self._empty_since[stack] = empty_since
+            self._due[stack] = empty_since + KEPT_AFTER_REMOVAL
+            return
+        for release in releases:
+            tx.delete(Release, release.id)
 
 
 def _tidy(tx: Transaction, stack: str, now: int) -> None:
     """Drop the specs that no rollback needs, and delete the oldest records."""
     releases = releases_of(tx, stack)
-    needed = {item.id for item in filter(None, (*releases[:1], last_change(releases), *restorable(tx, releases)))}
-    if releases and releases[0].state in ACTIVE and (former := last_change(releases[1:])) is not None:
-        needed.add(former.id)  # it is the last change again after a revert
+    needed = _needed_ids(tx, releases)
     # A long series of failures must not displace the releases that a rollback can restore.
-    surplus = [item for item in releases if item.id not in needed][max(0, KEPT_RECORDS - len(needed)) :]
-    for release in releases:
-        if release in surplus:
-            tx.delete(Release, release.id)
-        elif release.has_specs and release.id not in needed:
-            ended_at = now if release.meta.version == PENDING else release.meta.updated_at
-            tx.change(
-                release, ended_at=release.ended_at or ended_at, specs=b"", has_specs=False, pins=(), earlier_pins=()
-            )
+    others = [release for release in releases if release.id not in needed]
+    kept = max(0, KEPT_RECORDS - len(needed))
+    for release in others[kept:]:
+        tx.delete(Release, release.id)
+    for release in others[:kept]:
+        if release.has_specs:
+            changed_at = now if release.meta.version == PENDING else release.meta.updated_at
+            ended_at = release.ended_at or changed_at
+            tx.change(release, ended_at=ended_at, specs=b"", has_specs=False, pins=(), earlier_pins=())
+
+
+def _needed_ids(view: View, releases: Sequence[Release]) -> set[str]:
+    """Return the ids of those of a stack's releases whose specs must stay."""
+    needed = [*releases[:1], last_change(releases), *restorable(view, releases)]
+    if releases and releases[0].state in ACTIVE:
+        needed.append(last_change(releases[1:]))  # it is the last change again after a revert
+    return {release.id for release in needed if release is not None}

@@ -15,64 +15,95 @@ from manager.state.store import View
 def in_order(
     view: View, changed: Sequence[ReleasedService], specs: Mapping[str, ServiceSpec], is_ordered: bool
 ) -> list[ReleasedService]:
-    """Return the services with their prerequisites, each after these. Services to remove come first.
+    """Return the services with their prerequisites, each after these. Removals come first or last.
 
     `specs` has all services of the stack. Raise InvalidArgument if ports or one-shot services allow no order. Other
     prerequisites are left out if they would close a cycle.
     """
     members = {member.name: member for member in changed if member.action != Action.REMOVE}
+    dependencies = _Dependencies(specs)
+    graph = _Graph(members)
     one_shots = {name for name, member in members.items() if member.is_one_shot}
-    mains = {name: sidecar.main if (sidecar := settings_of(spec).sidecar) else name for name, spec in specs.items()}
-    # A group is replaced as a whole, so each of its services has the dependencies of all.
-    needs: dict[str, set[str]] = {main: set() for main in mains.values()}
-    for name, spec in specs.items():
-        needs[mains[name]] |= {item.service for item in spec.depends_on if mains.get(item.service) != mains[name]}
-    after: dict[str, set[str]] = {name: set() for name in members}
-    awaits: dict[str, set[str]] = {name: set() for name in members}
-
-    def nearest(name: str, wanted: Collection[str]) -> list[str]:
-        return sorted(_nearest(name, lambda item: needs.get(mains.get(item, ""), ()), wanted))
-
-    def add(edges: dict[str, set[str]], name: str, other: str) -> bool:
-        if other == name or any(_nearest(other, lambda item: after[item] | awaits[item], (name,))):
-            return False
-        edges[name].add(other)
-        return True
-
     for name in members:
-        for other in nearest(name, one_shots):
-            if not add(awaits, name, other):
+        for other in dependencies.nearest(name, one_shots):
+            if not graph.add(graph.awaits, name, other):
                 raise InvalidArgument(
                     f"services {name} and {other} wait for each other: remove one of the dependencies"
                 )
     for name in members:
         for holder, _ in port_holders(view, specs[name]):
-            if holder.spec.name in members and not add(after, name, holder.spec.name):
+            if holder.spec.name in members and not graph.add(graph.after, name, holder.spec.name):
                 raise InvalidArgument(
                     f"service {name} needs a port of {holder.spec.name}, which itself waits for {name}: first deploy "
                     f"{holder.spec.name} without this port"
                 )
     for name in members:
-        if mains[name] in members:
-            add(after, mains[name], name)  # otherwise new main tasks would start without the sidecar
+        main = dependencies.mains[name]
+        if main in members:
+            graph.add(graph.after, main, name)  # otherwise new main tasks would start without the sidecar
     for name, member in members.items():
-        for other in nearest(name, members):
-            add(awaits if is_ordered else after, name, other)
+        for other in dependencies.nearest(name, members):
+            graph.add(graph.awaits if is_ordered else graph.after, name, other)
         for other in sorted(members.keys() & member.after):
-            add(after, name, other)
-    order = TopologicalSorter({name: sorted(after[name] | awaits[name]) for name in members}).static_order()
+            graph.add(graph.after, name, other)
+    removals = [member for member in changed if member.action == Action.REMOVE]
     return [
-        *(member for member in changed if member.action == Action.REMOVE),
-        *(
-            replace(members[name], after=tuple(sorted(after[name] - awaits[name])), awaits=tuple(sorted(awaits[name])))
-            for name in order
-        ),
+        *(member for member in removals if not member.is_removed_last),
+        *(graph.with_prerequisites(members[name]) for name in graph.in_order()),
+        *(member for member in removals if member.is_removed_last),
     ]
+
+
+class _Dependencies:
+    """The `depends_on` of a stack. A group is replaced as a whole, so each of its services has those of all."""
+
+    def __init__(self, specs: Mapping[str, ServiceSpec]) -> None:
+        self.mains: dict[str, str] = {}
+        """Maps each service to the main service of its group."""
+        for name, spec in specs.items():
+            sidecar = settings_of(spec).sidecar
+            self.mains[name] = sidecar.main if sidecar else name
+        self._of_groups: dict[str, set[str]] = {main: set() for main in self.mains.values()}
+        for name, spec in specs.items():
+            main = self.mains[name]
+            self._of_groups[main] |= {item.service for item in spec.depends_on if self.mains.get(item.service) != main}
+
+    def nearest(self, name: str, wanted: Collection[str]) -> list[str]:
+        return sorted(_nearest(name, self._direct, wanted))
+
+    def _direct(self, name: str) -> Collection[str]:
+        return self._of_groups.get(self.mains.get(name, ""), ())
+
+
+class _Graph:
+    """The prerequisites of a release's services, as in `ReleasedService`. It has no cycles."""
+
+    def __init__(self, names: Collection[str]) -> None:
+        self.after: dict[str, set[str]] = {name: set() for name in names}
+        self.awaits: dict[str, set[str]] = {name: set() for name in names}
+
+    def add(self, edges: dict[str, set[str]], name: str, other: str) -> bool:
+        """Let `name` wait for `other`, unless this would close a cycle. Return whether it waits now."""
+        if other == name or any(_nearest(other, self._prerequisites, (name,))):
+            return False
+        edges[name].add(other)
+        return True
+
+    def in_order(self) -> list[str]:
+        return list(TopologicalSorter({name: sorted(self._prerequisites(name)) for name in self.after}).static_order())
+
+    def with_prerequisites(self, member: ReleasedService) -> ReleasedService:
+        awaits = self.awaits[member.name]
+        return replace(member, after=tuple(sorted(self.after[member.name] - awaits)), awaits=tuple(sorted(awaits)))
+
+    def _prerequisites(self, name: str) -> set[str]:
+        return self.after[name] | self.awaits[name]
 
 
 def _nearest(start: str, edges: Callable[[str], Collection[str]], wanted: Collection[str]) -> Iterator[str]:
     """Yield the `wanted` names that can be reached from `start` without passing another wanted name."""
-    seen, queue = {start}, [start]
+    seen = {start}
+    queue = [start]
     while queue:
         for name in set(edges(queue.pop())) - seen:
             seen.add(name)

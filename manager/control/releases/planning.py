@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
-from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, Service, ServiceSpec
+from core.levels import LEVEL_0_5
+from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, Revert, State
@@ -16,6 +17,7 @@ from manager.control.networks import with_network_ids
 from manager.control.releases.backups import planned_backups
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
+from manager.control.releases.removals import with_removal_times
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
@@ -36,7 +38,9 @@ from manager.queries.releases import (
 from manager.queries.teams import keeps_credentials
 from manager.routing.route_checks import with_route_ports
 from manager.state.store import View
+from manager.state.store.level import level_of
 
+_UNCHANGED = (Action.KEEP, Action.SKIP)
 _WITHOUT_RUN = {Action.CREATE: Action.SKIP, Action.UPDATE: Action.SKIP, Action.RUN: Action.KEEP}
 
 
@@ -50,56 +54,91 @@ class _Goal(NamedTuple):
 
 def plan_release(view: View, request: ReleaseRequest) -> Release:
     """Return the release for a request, without an id. The request's networks, secrets and configs must exist."""
-    releases, services = releases_of(view, request.stack), services_of(view, request.stack)
+    releases = releases_of(view, request.stack)
+    services = services_of(view, request.stack)
     goal = _goal_of_rollback(view, request, services) if request.is_rollback else _goal(view, request, services)
-    current = {name: service.spec for name, service in services.items()}
-    wanted = {name: spec for name, spec in (current | dict(goal.specs)).items() if name not in goal.removed}
     inherited = _inherited(releases[0], services) if releases else {}
-    marked = {name for name, service in services.items() if service.release and service.release.is_one_shot}
-    # Only new files can turn a one-shot service into another kind.
-    former_one_shots = (marked | _one_shots(current.values())) - {item.spec.name for item in request.services}
-    one_shots = _one_shots(wanted.values()) | former_one_shots
-    after = {item.spec.name: item.after for item in request.services}
-    changed, kept, earlier = [], [], {}
-    for name in sorted({*wanted, *current, *inherited}):
-        service, is_one_shot = services.get(name), name in one_shots
-        had_completed = service is not None and ran_to_completion(view, service)
-        action = _action(view, wanted.get(name), service, is_one_shot, name in goal.specs)
-        if request.is_rollback and not request.run_jobs and (is_one_shot or had_completed):
-            action = _WITHOUT_RUN.get(action, action)
-        former = current.get(name) if is_one_shot or had_completed else inherited.get(name, current.get(name))
-        if action == Action.REMOVE and service is not None and service.wait_reason:
-            former = None  # it has never started, and on its return it would not wait for its migration
-        if action in (Action.KEEP, Action.SKIP) and service is not None:
-            wanted[name] = service.spec
-        elif action == Action.SKIP:
-            del wanted[name]
-        if action == Action.KEEP and not is_same_spec(former, wanted.get(name)):
-            # An unfinished release has made this change. This release must watch it, and may have to revert it.
-            action = Action.REMOVE if service is None else Action.RUN
-        member = ReleasedService(
-            name, action, is_one_shot, had_completed, replicas=count_of(current[name]) if service else None
-        )
-        if action not in (Action.KEEP, Action.SKIP):
-            changed.append(replace(member, after=after.get(name, ())))
-            earlier.update({name: former} if former is not None else {})
-        elif name in wanted or action == Action.SKIP:
-            kept.append(member)
+    plan = _Plan(view, request, goal, services, inherited)
+    changed = plan.changed
+    watch = None
+    if request.options.is_ordered and level_of(view) >= LEVEL_0_5:
+        watch = ReleaseWatch()
+        changed = with_removal_times(view, changed, services, plan.wanted)
     return Release(
         stack=request.stack,
         number=releases[0].number + 1 if releases else 1,
         options=request.options,
-        services=(*in_order(view, changed, wanted, request.options.is_ordered), *kept),
-        specs=packed(Specs(wanted, earlier)),
+        services=(*in_order(view, changed, plan.wanted, request.options.is_ordered), *plan.kept),
+        specs=packed(Specs(plan.wanted, plan.earlier)),
         has_specs=True,
-        pins=_pins(wanted.values()),
-        earlier_pins=_pins(earlier.values()),
+        pins=_pins(plan.wanted.values()),
+        earlier_pins=_pins(plan.earlier.values()),
         is_rollback=request.is_rollback,
         rollback_to=goal.rollback_to,
         undoes=goal.undoes,
         previous=next((item.number for item in releases if item.state == State.SUCCEEDED), 0),
-        backups=planned_backups(view, changed, wanted.values()),
+        backups=planned_backups(view, changed, plan.wanted.values()),
+        watch=watch,
     )
+
+
+class _Plan:
+    """The action for each service of a stack, and the specs after the release and after its revert."""
+
+    def __init__(
+        self,
+        view: View,
+        request: ReleaseRequest,
+        goal: _Goal,
+        services: Mapping[str, Service],
+        inherited: Mapping[str, ServiceSpec | None],
+    ) -> None:
+        self._view = view
+        self._request = request
+        self._goal = goal
+        self._inherited = inherited
+        self._after = {item.spec.name: item.after for item in request.services}
+        current = {name: service.spec for name, service in services.items()}
+        self.wanted = {name: spec for name, spec in (current | dict(goal.specs)).items() if name not in goal.removed}
+        self.earlier: dict[str, ServiceSpec] = {}
+        self.changed: list[ReleasedService] = []
+        self.kept: list[ReleasedService] = []
+        marked = {name for name, service in services.items() if service.release and service.release.is_one_shot}
+        # Only new files can turn a one-shot service into another kind.
+        former_one_shots = (marked | _one_shots(current.values())) - self._after.keys()
+        one_shots = _one_shots(self.wanted.values()) | former_one_shots
+        for name in sorted({*self.wanted, *current, *inherited}):
+            self._add(name, services.get(name), name in one_shots)
+
+    def _add(self, name: str, service: Service | None, is_one_shot: bool) -> None:
+        had_completed = service is not None and ran_to_completion(self._view, service)
+        runs_once = is_one_shot or had_completed
+        action = _action(self._view, self.wanted.get(name), service, is_one_shot, name in self._goal.specs)
+        if runs_once and self._request.is_rollback and not self._request.run_jobs:
+            action = _WITHOUT_RUN.get(action, action)
+        earlier = self._earlier_spec(name, service, action, runs_once)
+        if action in _UNCHANGED and service is not None:
+            self.wanted[name] = service.spec
+        elif action == Action.SKIP:
+            del self.wanted[name]
+        if action == Action.KEEP and not is_same_spec(earlier, self.wanted.get(name)):
+            # An unfinished release has made this change. This release must watch it, and may have to revert it.
+            action = Action.REMOVE if service is None else Action.RUN
+        replicas = count_of(service.spec) if service else None
+        member = ReleasedService(name, action, is_one_shot, had_completed, replicas=replicas)
+        if action not in _UNCHANGED:
+            self.changed.append(replace(member, after=self._after.get(name, ())))
+            if earlier is not None:
+                self.earlier[name] = earlier
+        elif name in self.wanted or action == Action.SKIP:
+            self.kept.append(member)
+
+    def _earlier_spec(self, name: str, service: Service | None, action: Action, runs_once: bool) -> ServiceSpec | None:
+        """Return what a revert gives the service; None if it removes the service."""
+        if action == Action.REMOVE and service is not None and service.wait_reason:
+            return None  # it has never started, and on its return it would not wait for its migration
+        current = service.spec if service else None
+        return current if runs_once else self._inherited.get(name, current)
 
 
 @contextmanager
@@ -205,38 +244,48 @@ def _with_id(view: View, reference: R) -> R:
 
 
 def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
-    stack, number, undoes = request.stack, request.rollback_to, 0
-    releases = releases_of(view, stack)
     if not services:
-        raise NotFound(f"nothing found in stack: {stack}")
-    if number:
-        target = next((item for item in releases if item.number == number), None)
-        if target is None:
-            raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
-        if target not in (kept := restorable(view, releases)):
-            reason = "it is no longer kept" if target.state == State.SUCCEEDED else "it has not succeeded"
-            others = f"choose {', '.join(str(item.number) for item in kept)}"
-            advice = others if kept else "to keep future releases, run `pyswarm update --release-history 5`"
-            raise FailedPrecondition(f"release {number} of {stack} cannot be restored, because {reason}: {advice}")
-        specs = unpacked(target.specs).wanted
-        removed = services.keys() - specs.keys()
+        raise NotFound(f"nothing found in stack: {request.stack}")
+    if request.rollback_to:
+        goal = _goal_of_release(view, request.stack, request.rollback_to, services)
     else:
-        last = last_change(releases) or Release()
-        names, (wanted, earlier) = [member.name for member in changed_services(last)], unpacked(last.specs)
-        source, undoes = earlier, last.number
-        if last.is_rollback and not _counts_as_good(last):  # try the rollback again
-            source, number, undoes = wanted, last.rollback_to, last.undoes
-        specs = {name: source[name] for name in names if name in source}
-        removed = {name for name in names if name not in source}
-        if is_first(last) or not (specs or services.keys() - removed):
-            raise FailedPrecondition(
-                f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` "
-                "created it"
-            )
-    current = {name: service.spec for name, service in services.items()}
-    given = request.credentials
-    specs = {name: with_credentials(specs[name], given.get(name, ""), current.get(name), view) for name in specs}
-    return _Goal(specs, removed, number, undoes)
+        goal = _goal_before_last_change(view, request.stack, services)
+    specs = {}
+    for name, spec in goal.specs.items():
+        current = services[name].spec if name in services else None
+        specs[name] = with_credentials(spec, request.credentials.get(name, ""), current, view)
+    return goal._replace(specs=specs)
+
+
+def _goal_of_release(view: View, stack: str, number: int, services: Mapping[str, Service]) -> _Goal:
+    releases = releases_of(view, stack)
+    target = next((item for item in releases if item.number == number), None)
+    if target is None:
+        raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
+    kept = restorable(view, releases)
+    if target not in kept:
+        reason = "it is no longer kept" if target.state == State.SUCCEEDED else "it has not succeeded"
+        others = f"choose {', '.join(str(item.number) for item in kept)}"
+        advice = others if kept else "to keep future releases, run `pyswarm update --release-history 5`"
+        raise FailedPrecondition(f"release {number} of {stack} cannot be restored, because {reason}: {advice}")
+    specs = unpacked(target.specs).wanted
+    return _Goal(specs, services.keys() - specs.keys(), number)
+
+
+def _goal_before_last_change(view: View, stack: str, services: Mapping[str, Service]) -> _Goal:
+    last = last_change(releases_of(view, stack)) or Release()
+    is_retry = last.is_rollback and not _counts_as_good(last)
+    source = unpacked(last.specs).wanted if is_retry else unpacked(last.specs).earlier
+    names = [member.name for member in changed_services(last)]
+    specs = {name: source[name] for name in names if name in source}
+    removed = {name for name in names if name not in source}
+    if is_first(last) or not (specs or services.keys() - removed):
+        raise FailedPrecondition(
+            f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` created it"
+        )
+    if is_retry:
+        return _Goal(specs, removed, last.rollback_to, last.undoes)
+    return _Goal(specs, removed, undoes=last.number)
 
 
 def _pins(specs: Collection[ServiceSpec]) -> tuple[str, ...]:

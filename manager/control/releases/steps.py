@@ -1,8 +1,8 @@
 """Carries out a release: gives the services their specs, and ends or reverts it."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from core.clock import SECOND
 from core.codec import dump
@@ -16,7 +16,10 @@ from manager.control.kinds import writes_of
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
-from manager.control.releases.progress import Judge, Verdict, is_past_timeout, needs_revert, stalled
+from manager.control.releases.progress import READY, Judge, needs_revert, stalled
+from manager.control.releases.renames import hand_over, takes_over
+from manager.control.releases.service_progress import Verdict, is_past_timeout
+from manager.control.releases.watch import Watches
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
@@ -26,6 +29,7 @@ from manager.queries.releases import (
     active_release,
     changed_services,
     is_first,
+    is_past_watch,
     is_same_spec,
     pending_backups,
     services_of,
@@ -34,9 +38,11 @@ from manager.queries.releases import (
 )
 from manager.queries.tasks import is_live, replaces_tasks
 from manager.queries.teams import team_of
+from manager.routing.switch import begin_switch
 from manager.state.store import KINDS, PENDING, Transaction, View
 
 PROGRESS_LIMIT = 600 * SECOND
+_ENDS = (Progress.DONE, Progress.REVERTED, Progress.UNTOUCHED)
 _MAX_SENT = 64 << 10
 """One step ends after specs of this size (bytes). An entry of the Raft log has each of them up to three times."""
 
@@ -44,39 +50,98 @@ Routing = Callable[[Sequence[str]], RoutingStatus]
 """Returns what the routers have reported about the services with these ids."""
 
 
-def advance(tx: Transaction, stack: str, ids: IdSource, routing: Routing, now: int, may_expire: bool) -> bool:
+@dataclass(frozen=True, slots=True)
+class Leader:
+    """What the steps of a release need besides the store."""
+
+    ids: IdSource
+    routing: Routing
+    watches: Watches | None = None
+    """Only the controller has them, so no other caller ends a watch."""
+
+
+def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: bool) -> bool:
     """Take the next step of the stack's active release. Return whether another step may be possible at once.
 
     Without `may_expire`, time limits do not count yet.
     """
-    if (release := active_release(tx, stack)) is None:
+    release = active_release(tx, stack)
+    if release is None:
         return False
     if release.state == State.WAITING and not busy_one_shots(tx, stack):
         release = tx.change(release, state=State.RUNNING)
-    if pending_backups(release) and _back_up(tx, release, ids, now):
+    routing = leader.routing([service.id for service in services_of(tx, stack).values()])
+    if leader.watches is not None:
+        release = leader.watches.store_counts_before(tx, release, routing)
+    if pending_backups(release) and _back_up(tx, release, leader.ids, now):
         return True
-    service_ids = [service.id for service in services_of(tx, stack).values()]
-    verdicts = Judge(tx, release, routing(service_ids), now).verdicts()
-    is_revert = release.state == State.REVERTING
-    if is_revert:
-        verdicts = {member.name: verdicts[member.name] for member in changed_services(release) if not member.spared}
-    cause = next((verdict.cause for verdict in verdicts.values() if verdict.cause), None)
-    if release.state != State.WAITING and (is_revert or cause is None):
-        mark = tx.mark
-        cause = _send_due(tx, release, verdicts, ids, now) or cause
-        if tx.mark > mark and (is_revert or cause is None):
-            return True
-        ends = (Progress.DONE, Progress.REVERTED, Progress.UNTOUCHED)
-        if all(verdict.progress in ends for verdict in verdicts.values()):
+    verdicts = Judge(tx, release, routing, now).verdicts()
+    if release.state == State.REVERTING:
+        return _advance_revert(tx, release, verdicts, leader.ids, now, may_expire)
+    mark = tx.mark
+    cause = _first_cause(verdicts)
+    if cause is None and release.state == State.RUNNING:
+        cause = _advance_running(tx, release, verdicts, leader, now)
+    if cause is None and tx.mark == mark and may_expire and not is_past_watch(release):
+        cause = _expired(tx, release, verdicts, now)
+    if cause is not None:
+        _fail(tx, _stored(tx, release), cause)
+    return tx.mark > mark and active_release(tx, stack) is not None
+
+
+def _advance_running(
+    tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], leader: Leader, now: int
+) -> ReleaseCause | None:
+    """Send the due services, or else watch the release, or else end it. Return the cause if it fails."""
+    mark = tx.mark
+    refusal = _send_due(tx, release, verdicts, leader.ids, now)
+    if refusal is not None or tx.mark > mark:
+        return refusal
+    if release.watch is None or release.watch.is_over:
+        if _have_ended(verdicts):
             _finish(tx, release)
-            return False
-    if (cause := cause or (_expired(tx, release, verdicts, now) if may_expire else None)) is None:
+        return None
+    hand_over(tx, release, [name for name, verdict in verdicts.items() if verdict.progress not in READY])
+    if tx.mark > mark or leader.watches is None:
+        return None
+    cause = leader.watches.observe(tx, release, verdicts, now)
+    if cause is None and leader.watches.has_passed(release, verdicts, now):
+        tx.change(release, watch=replace(release.watch, is_over=True))
+    return cause
+
+
+def _advance_revert(
+    tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], ids: IdSource, now: int, may_expire: bool
+) -> bool:
+    verdicts = {member.name: verdicts[member.name] for member in changed_services(release) if not member.spared}
+    mark = tx.mark
+    refusal = _send_due(tx, release, verdicts, ids, now)
+    if tx.mark > mark:
+        return True
+    if _have_ended(verdicts):
+        _finish(tx, release)
         return False
-    if is_revert:
+    cause = refusal or _first_cause(verdicts)
+    if cause is None and may_expire:
+        cause = _expired(tx, release, verdicts, now)
+    if cause is not None:
         tx.change(release, state=State.FAILED, revert_cause=cause)
-    else:
-        _fail(tx, release, cause)
-    return True
+    return False
+
+
+def _first_cause(verdicts: Mapping[str, Verdict]) -> ReleaseCause | None:
+    return next((verdict.cause for verdict in verdicts.values() if verdict.cause), None)
+
+
+def _have_ended(verdicts: Mapping[str, Verdict]) -> bool:
+    return all(verdict.progress in _ENDS for verdict in verdicts.values())
+
+
+def _stored(view: View, release: Release) -> Release:
+    """Return the release as it is now. The removal of a service changes it."""
+    stored = view.get(Release, release.id)
+    assert stored is not None
+    return stored
 
 
 def _back_up(tx: Transaction, release: Release, ids: IdSource, now: int) -> bool:
@@ -94,6 +159,11 @@ def cancel_release(tx: Transaction, stack: str, by: str) -> str:
     """Stop the running one-shot services of the stack's active release, and revert it. Return its id."""
     if (release := active_release(tx, stack)) is None:
         raise FailedPrecondition(f"no release of {stack} is in progress: see `pyswarm stack releases {stack}`")
+    if is_past_watch(release):
+        raise FailedPrecondition(
+            f"release {release.number} has passed its watch, and only waits for its old tasks to stop. To undo it, run "
+            f"`pyswarm stack rollback {stack}`"
+        )
     if release.state != State.REVERTING:
         if release.options.revert == Revert.NEVER:
             release = replace(release, options=replace(release.options, revert=Revert.DEFAULT))
@@ -106,50 +176,85 @@ def send(
     tx: Transaction, release: Release, member: ReleasedService, service: Service | None, ids: IdSource, now: int
 ) -> None:
     """Give a service its spec, or remove it. Raise the errors of manager.control.services."""
-    is_revert, spec = release.state == State.REVERTING, target_of(release, member, service)
-    by = f"the cluster (revert of release {release.number})"
-    by = by if is_revert else f"{release.options.by} (release {release.number})".lstrip()
+    is_revert = release.state == State.REVERTING
+    spec = target_of(release, member, service)
     if spec is None:
         if service is not None:
-            delete_service(tx, service, by)
+            delete_service(tx, service, _author_of(release))
         return
-    spec, is_return = with_pinned_image(tx, spec), is_revert or release.is_rollback
+    spec = with_pinned_image(tx, spec)
+    is_passive = not is_revert and takes_over(tx, release, spec, service)
     if service is None:
-        add_service(tx, service_id := ids(), spec, now, by, with_stack=True)
+        service_id = ids()
+        add_service(tx, service_id, spec, now, _author_of(release), with_stack=True)
     else:
         service_id = service.id
-        spec = with_credentials(spec, current=service.spec, view=tx) if is_revert else spec
-        reruns = member.is_one_shot and _must_run_again(tx, service, spec)
-        spec = replace(spec, task=replace(spec.task, force_update=service.spec.task.force_update + reruns))
-        if not is_return or member.is_one_shot:
-            store_spec(tx, service, spec, now, by, with_stack=True)
-        elif not is_same_spec(spec, service.spec) or state_of(service) in HALTED:
-            restore_spec(tx, service, spec, now, by, with_stack=True)
+        _update(tx, release, member, service, spec, now)
     stored = tx.service(service_id)
     assert stored is not None
-    mark = ReleaseMark(release.id, release.number, now, is_revert, member.is_one_shot)
     # A service that returns has run before, and its migration may have been replaced by one that fails.
-    tx.change(stored, release=mark, wait_reason="" if is_return and service is None else stored.wait_reason)
+    returns = service is None and (is_revert or release.is_rollback)
+    stored = tx.change(
+        stored,
+        release=ReleaseMark(release.id, release.number, now, is_revert, member.is_one_shot),
+        wait_reason="" if returns else stored.wait_reason,
+        is_passive=is_passive or stored.is_passive,
+    )
+    if service is not None and _keeps_old_tasks(release, member):
+        begin_switch(tx, service, stored, now)
+
+
+def _author_of(release: Release) -> str:
+    if release.state == State.REVERTING:
+        return f"the cluster (revert of release {release.number})"
+    return f"{release.options.by} (release {release.number})".lstrip()
+
+
+def _update(
+    tx: Transaction, release: Release, member: ReleasedService, service: Service, spec: ServiceSpec, now: int
+) -> None:
+    is_revert = release.state == State.REVERTING
+    if is_revert:
+        spec = with_credentials(spec, current=service.spec, view=tx)
+    force_update = service.spec.task.force_update
+    if member.is_one_shot and _must_run_again(tx, service, spec):
+        force_update += 1
+    spec = replace(spec, task=replace(spec.task, force_update=force_update))
+    is_return = is_revert or release.is_rollback
+    if not is_return or member.is_one_shot:
+        store_spec(tx, service, spec, now, _author_of(release), with_stack=True)
+    elif not is_same_spec(spec, service.spec) or state_of(service) in HALTED:
+        restore_spec(tx, service, spec, now, _author_of(release), with_stack=True)
+
+
+def _keeps_old_tasks(release: Release, member: ReleasedService) -> bool:
+    """Return whether a failure of the release would bring the service's old version back."""
+    if release.watch is None or release.state == State.REVERTING or release.options.revert == Revert.NEVER:
+        return False
+    return not member.is_one_shot and member.name not in release.options.keep_paused
 
 
 def _must_run_again(view: View, service: Service, spec: ServiceSpec) -> bool:
     """Return whether a one-shot service needs a forced update. Without one, a task of an earlier run could count."""
     if spec.mode.is_job:
         return False
-    return replaces_tasks(replace(service.spec.task, force_update=spec.task.force_update), spec.task) or not (
-        has_completed(view, service) or is_busy(view, service)
-    )
+    if replaces_tasks(replace(service.spec.task, force_update=spec.task.force_update), spec.task):
+        return True
+    return not has_completed(view, service) and not is_busy(view, service)
 
 
 def _send_due(
-    tx: Transaction, release: Release, verdicts: dict[str, Verdict], ids: IdSource, now: int
+    tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], ids: IdSource, now: int
 ) -> ReleaseCause | None:
     """Send the services that wait for nothing. Return the first refusal; a revert continues after it."""
-    services, size, refusal = services_of(tx, release.stack), 0, None
+    services = services_of(tx, release.stack)
+    size = 0
+    refusal = None
     for member in changed_services(release):
-        verdict, mark = verdicts.get(member.name), tx.mark
+        verdict = verdicts.get(member.name)
         if verdict is None or verdict.progress is not Progress.WAITING or verdict.waits_for:
             continue
+        mark = tx.mark
         try:
             send(tx, release, member, services.get(member.name), ids, now)
         except PyswarmError as error:
@@ -157,37 +262,40 @@ def _send_due(
             refusal = refusal or ReleaseCause(Cause.REFUSED, error.message, member.name)
             if release.state != State.REVERTING:
                 break
-        size += sum(len(dump(event.object)) for event in tx.events_since(mark)[-1:])
+        written = [event.object for event in tx.events_since(mark) if isinstance(event.object, Service)]
+        if written:
+            size += len(dump(written[-1]))
         if size > _MAX_SENT:
             break
     return refusal
 
 
-def _expired(view: View, release: Release, verdicts: dict[str, Verdict], now: int) -> ReleaseCause | None:
+def _expired(view: View, release: Release, verdicts: Mapping[str, Verdict], now: int) -> ReleaseCause | None:
     if release.meta.version == PENDING or not is_past_timeout(release, now):
         return None
     is_teams = team_of(view, release.stack) is not None
     timeout = 0 if release.state == State.REVERTING else release.options.timeout
     if timeout and release.options.revert != Revert.NEVER:  # without a revert, it ends only the client's wait
         return stalled(Cause.DEADLINE, timeout, verdicts, is_teams)
-    last = max([release.meta.updated_at, *(verdict.active_until for verdict in verdicts.values())])
-    is_late = release.state != State.WAITING and now >= last + PROGRESS_LIMIT
-    return stalled(Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts, is_teams) if is_late else None
+    last_progress = max([release.meta.updated_at, *(verdict.active_until for verdict in verdicts.values())])
+    if release.state == State.WAITING or now < last_progress + PROGRESS_LIMIT:
+        return None
+    return stalled(Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts, is_teams)
 
 
 def _fail(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
     if release.options.revert == Revert.NEVER:
         tx.change(release, state=State.FAILED, cause=cause)
         return
-    release, services = replace(release, state=State.REVERTING, cause=cause), services_of(tx, release.stack)
-    spared = {
-        member.name: _why_spared(tx, release, member, services.get(member.name))
-        for member in changed_services(release)
-        if needs_revert(release, member, services.get(member.name))
-    }
-    tx.update(
-        replace(release, services=tuple(replace(item, spared=spared.get(item.name, "")) for item in release.services))
-    )
+    release = replace(release, state=State.REVERTING, cause=cause)
+    services = services_of(tx, release.stack)
+    spared = {}
+    for member in changed_services(release):
+        service = services.get(member.name)
+        if needs_revert(release, member, service):
+            spared[member.name] = _why_spared(tx, release, member, service)
+    members = tuple(replace(member, spared=spared.get(member.name, "")) for member in release.services)
+    tx.update(replace(release, services=members))
     if not is_first(release):
         halt_one_shots(tx, release.stack)
 
@@ -205,11 +313,17 @@ def _why_spared(view: View, release: Release, member: ReleasedService, service: 
     if member.name in release.options.keep_paused:
         return Spared.PAUSED
     is_cause = release.cause is not None and release.cause.service == member.name
-    image, needed = service.spec.task.container.image, TaskState.RUNNING if is_cause else TaskState.STARTING
-    tasks = (task for task in view.tasks_of_service(service.id) if task.spec.container.image == image)
-    is_upgraded = image != earlier.task.container.image and not is_cluster_image(image)
-    has_started = any(is_live(task) and task.status.state >= needed for task in tasks)
-    return Spared.DATA if is_upgraded and has_started and exclusive_volumes(view, service) else ""
+    return Spared.DATA if _may_have_converted_data(view, service, earlier, is_cause) else ""
+
+
+def _may_have_converted_data(view: View, service: Service, earlier: ServiceSpec, has_failed: bool) -> bool:
+    """Return whether another pulled image has started on a volume for one writer. A failed one must still run."""
+    image = service.spec.task.container.image
+    if image == earlier.task.container.image or is_cluster_image(image) or not exclusive_volumes(view, service):
+        return False
+    least_state = TaskState.RUNNING if has_failed else TaskState.STARTING
+    tasks = [task for task in view.tasks_of_service(service.id) if task.spec.container.image == image]
+    return any(is_live(task) and task.status.state >= least_state for task in tasks)
 
 
 def _finish(tx: Transaction, release: Release) -> None:

@@ -43,6 +43,7 @@ from manager.queries.releases import (
     changed_services,
     changes_specs,
     expiry_of,
+    is_past_watch,
     is_same_spec,
     releases_of,
     services_of,
@@ -149,7 +150,11 @@ def _store_release(
     now: int,
     stored: Sequence[ReleasedObject | None],
 ) -> ReleaseResult:
-    active, stack = active_release(tx, request.stack), request.stack
+    stack = request.stack
+    active = active_release(tx, stack)
+    if active is not None and is_past_watch(active):
+        tx.change(active, state=State.SUCCEEDED)  # its old tasks stop by themselves
+        active = None
     expiry = expiry_of(tx, stack)
     if active is None and not services_of(tx, stack):
         for former in releases_of(tx, stack):  # of a stack that was removed just now

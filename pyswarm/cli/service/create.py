@@ -65,7 +65,7 @@ def _random_name() -> str:
     multiple=True,
     type=ROUTE,
     help="Answer at a host name over HTTPS: HOST[:PORT][/PATH], or host=HOST,port=PORT with the further keys path, "
-    "tls, protocol, sticky, idempotent, redirect, allow and password (a secret's name).",
+    "tls, protocol, sticky, idempotent, check, redirect, allow and password (a secret's name).",
 )
 @click.option("--constraint", multiple=True, help="Placement constraints, like node.role==worker.")
 @click.option("--mount", multiple=True, type=MOUNT, help="Attach a filesystem mount: type=bind,source=/a,target=/b.")

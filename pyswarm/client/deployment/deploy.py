@@ -11,12 +11,13 @@ from pyswarm.client.deployment.direct.deploy import deploy_directly
 from pyswarm.client.deployment.direct.sending import description
 from pyswarm.client.deployment.groups import independent_groups
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
-from pyswarm.client.deployment.side_effects import restarted, warn_of_side_effects
+from pyswarm.client.deployment.side_effects import restarted, warn_of_moves, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
@@ -39,6 +40,8 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     )
     _warn_of_rights(desired, before, reporter)
     warn_of_side_effects(client, desired, restarted(client, desired, before), (), reporter)
+    if options.is_safe:
+        warn_of_moves(client, desired, before, reporter)
     response = options.has_releases and try_release(client, desired, headers, options, reporter)
     if not response:
         deploy_directly(client, desired, before, headers, hints, options, reporter)
@@ -89,6 +92,8 @@ def _report_changes(
         reporter.info(f"{'Creating' if item['Action'] == Action.CREATE else 'Updating'} {item['Kind']} {item['Name']}")
     changed = (before[item["Name"]]["Spec"] for item in entries if item["Name"] in before)
     report_removed_routes(changed, desired.services, reporter)
+    for text in early_removals(release):
+        reporter.warn(text)
     if options.is_safe:
         reporter.info(heading(release) if release else "No changes.")
         return

@@ -29,7 +29,7 @@ from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.project_paths import convert_project_paths
 from pyswarm.client.deployment.refusals import refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.routes import check_routes, removed_routes
+from pyswarm.client.deployment.routes import check_routes, former_owner, removed_routes
 from pyswarm.client.deployment.safe_defaults import with_safe_defaults
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import NOT_FOUND, ApiError
@@ -80,7 +80,7 @@ def desired_stack(
     existing = client.get("/services")
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
     if options.is_safe:
-        services = with_safe_defaults(services, stack)
+        services = with_safe_defaults(services, stack, options.has_watch)
     for warning in () if options.is_safe else once_each(short_starts(stack)):
         reporter.warn(warning)
     for warning in (*copied.warnings, *on_nodes.warnings):
@@ -101,7 +101,7 @@ def desired_stack(
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
     with refusals_with_lines(stack, name, lambda body: client.post(_CHECK, with_placeholder_ids([body]))):
         check_services(client, with_placeholder_ids(desired.services), reporter)
-    _check_routes(client, desired, existing if options.prune else ())
+    _check_routes(client, desired, existing, options.prune)
     return desired
 
 
@@ -185,18 +185,27 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
                 definition.fail("", error.reason)
 
 
-def _check_routes(client: Client, desired: DesiredStack, prunable: Sequence[api.Service]) -> None:
+def _check_routes(client: Client, desired: DesiredStack, existing: Sequence[api.Service], prune: bool) -> None:
     """Raise an error if the cluster would refuse a route. It has the place in the files, if it is about one service."""
     keys = {service_name(desired.name, key): key for key in desired.source.services}
-    own = [item["Spec"]["Name"] for item in prunable if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
+    own = [item["Spec"] for item in existing if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
+    left_over = [spec for spec in own if spec["Name"] not in keys]
+    removed = [spec["Name"] for spec in left_over] if prune else []
     try:
-        removed = [name for name in own if name not in keys]
         check_routes(client, with_placeholder_ids(desired.services), removed, desired.files["secret"])
     except ApiError as error:
-        if key := keys.get(error.service):
-            service = Section(desired.source.services[key], f"services.{key}")
-            service.fail(ROUTES_KEY if ROUTES_KEY in service else "deploy", error.about(f"service {error.service}"))
-        raise
+        if error.service not in keys:
+            raise
+        message = error.about(f"service {error.service}")
+        if not prune and (former := former_owner(left_over, desired.services)):
+            message += _if_renamed(former)
+        key = keys[error.service]
+        service = Section(desired.source.services[key], f"services.{key}")
+        service.fail(ROUTES_KEY if ROUTES_KEY in service else "deploy", message)
+
+
+def _if_renamed(former: str) -> str:
+    return f". If you have renamed {former}, add --prune"
 
 
 def _external(definitions: Mapping[str, Table], section: str, stack: str) -> dict[str, Section]:
@@ -240,9 +249,11 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[api.Se
     """
     own = {service_name(name, key) for key in stack.services}
     held = PortHolders[tuple[str, str]]()
+    left_over = {other["Spec"]["Name"] for other in existing if (other["Spec"].get("Labels") or {}).get(STACK) == name}
+    left_over -= own
     for other in existing:
         spec = other["Spec"]
-        if spec["Name"] in own or (prune and (spec.get("Labels") or {}).get(STACK) == name):
+        if spec["Name"] in own or (prune and spec["Name"] in left_over):
             continue
         for binding, mode in published_ports(other.get("Endpoint")).items():
             held.add(binding, (mode, spec["Name"]))
@@ -258,6 +269,7 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[api.Se
             for mode, holder in held.of(binding):
                 if "ingress" in (mode, port.text("mode")):
                     shown = with_address(binding[2], binding[1])
-                    port.fail("", f"port {shown} is already in use by service {holder}: publish another port")
+                    hint = _if_renamed(holder) if holder in left_over else ""
+                    port.fail("", f"port {shown} is already in use by service {holder}: publish another port{hint}")
         for port, binding in numbered:
             held.add(binding, (port.text("mode"), service_name(name, service)))

@@ -27,6 +27,8 @@ class DeployOptions(NamedTuple):
     """Whether the cluster carries out releases. `with_cluster_settings` sets it."""
     stores_origin: bool = False
     """Whether the cluster's releases store their project's origin. `with_cluster_settings` sets it."""
+    has_watch: bool = False
+    """Whether the cluster's releases can keep old tasks during their watch. `with_cluster_settings` sets it."""
     has_default_name: bool = False
     """Whether the command does not name the stack."""
     share_data: bool = False

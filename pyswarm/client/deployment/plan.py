@@ -11,9 +11,10 @@ from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack, add_ids
 from pyswarm.client.deployment.explanations import release_findings
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.releases import try_release
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.side_effects import compare, restarted, warn_of_side_effects
+from pyswarm.client.deployment.side_effects import compare, restarted, warn_of_moves, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
@@ -44,6 +45,10 @@ def plan_stack(
     prepare_services(client, known, existing, builds.services, options, reporter)
     tried = options.has_releases and try_release(client, desired, {}, options, reporter, is_dry_run=True)
     warn_of_side_effects(client, desired, restarted(client, desired, existing), known, reporter)
+    if options.is_safe:
+        warn_of_moves(client, desired, existing, reporter)
+    for text in early_removals(tried.get("Release") if tried else None):
+        reporter.warn(text)
     ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun))} for noun in NOUNS}
     objects = list(_new_objects(client, desired, ids, bool(tried)))
     changed = _services(client, desired, existing, ids, options.prune, show_values)

@@ -10,14 +10,15 @@ from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, Stat
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.explanations import failure_reasons
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT, DeployOptions
+from pyswarm.client.deployment.outcome import errors_of, report_outcome
 from pyswarm.client.deployment.releases import path_of
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
 from pyswarm.client.deployment.statuses import with_statuses
-from pyswarm.client.deployment.waiting import not_up, wait_for_services
+from pyswarm.client.deployment.waiting import not_up
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of
-from pyswarm.client.progress.report import Line
+from pyswarm.client.progress.report import Line, one_line
 from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
@@ -34,8 +35,8 @@ T = TypeVar("T")
 class ReleaseFailed(OperationFailed):
     """The release has ended without success."""
 
-    def __init__(self, release: api.Release) -> None:
-        super().__init__("\n".join(ending(release)))
+    def __init__(self, release: api.Release, errors: Sequence[str] = ()) -> None:
+        super().__init__("\n".join(ending(release, errors)))
         self.is_reverted = release["State"] == State.REVERTED
 
 
@@ -52,6 +53,7 @@ class ReleaseWait:
         self._reporter = reporter
         self._advice = f"Check it with `pyswarm stack releases {stack}`, or end it with `pyswarm stack cancel {stack}`."
         self._details: dict[str, ServiceProgress] = {}
+        self._has_ended = False
 
     def run(self, release: api.Release | None, others: Sequence[str] = ()) -> None:
         """Wait for `release`, which is None if nothing changes. An interrupt ends the wait, but not the release.
@@ -62,31 +64,36 @@ class ReleaseWait:
         fails no release, such as a missing certificate. This includes the unchanged services among `others`, so that a
         repeated deployment of a broken stack does not succeed.
         """
-        waits = self._options.wait
         try:
-            release = release and (self.until_end(release) if waits else self._until_sent(release))
+            self._wait(release, others)
         except KeyboardInterrupt:
-            if release:
+            if release and not self._has_ended:
                 undo = ", which undoes it if it fails" if release["Revert"] != Revert.NEVER else ""
                 self._reporter.info(f"Release {release['Number']} continues in the cluster{undo}.\n{self._advice}")
             if self._options.is_safe:
                 raise
+
+    def _wait(self, release: api.Release | None, others: Sequence[str]) -> None:
+        if not self._options.wait:
+            sent = self._until_sent(release) if release else None
+            if sent and _is_refused(sent):
+                raise ReleaseFailed(sent)
             return
-        if release and "Cause" in release and (waits or _is_refused(release)):
-            raise ReleaseFailed(release)
-        if waits:
-            if release:
-                self._reporter.status(next(ending(release)))
-            changed = [item["Name"] for item in changed_services(release) if item["Action"] != Action.REMOVE]
-            names = list(dict.fromkeys([*changed, *others]))
-            services = [
-                ServiceProgress(name, self._before.get(name), is_rollback=True, is_stable=True) for name in names
-            ]
-            silent = names if self._options.is_safe else changed
-            timeout = self._options.timeout
-            has_ended = wait_for_services(self._client, self._stack, services, self._reporter, timeout, silent)
-            if self._options.is_safe and not has_ended:
-                raise KeyboardInterrupt
+        changed = [item["Name"] for item in changed_services(release) if item["Action"] != Action.REMOVE]
+        if release:
+            release = self.until_end(release)
+            self._has_ended = True
+            if "Cause" in release:
+                raise ReleaseFailed(release, self._errors_after_revert(release))
+            self._reporter.status(next(ending(release)))
+        names = list(dict.fromkeys([*changed, *others]))
+        report_outcome(self._client, self._stack, names, self._options.timeout, self._reporter)
+
+    def _errors_after_revert(self, release: api.Release) -> list[str]:
+        if release["State"] != State.REVERTED:
+            return []
+        names = [item["Name"] for item in release["Services"] if not (item.get("OneShot") or "NotReverted" in item)]
+        return self._retried(lambda: errors_of(self._client, names))
 
     def until_end(self, release: api.Release) -> api.Release:
         """Show the progress, then the cause of a failure, and then the revert. Return the ended release."""
@@ -142,7 +149,8 @@ class ReleaseWait:
         """Return a line for each changed service, and then the problems for which the release waits."""
         items = [item for item in release["Services"] if "Progress" in item]
         if cause := release.get("Cause"):
-            lines = [Line(item["Name"], progress_of(item)) for item in items if item["Progress"] == Progress.DONE]
+            done = [item for item in items if item["Progress"] == Progress.DONE]
+            lines = [Line(item["Name"], progress_of(item)) for item in done]
             if "Service" in cause and cause["Code"] not in _ENDED_BY_USERS:
                 lines.append(Line(cause["Service"], Progress.FAILED))
             return lines
@@ -165,7 +173,10 @@ class ReleaseWait:
                 continue
             service, status = states[detail.name]
             detail.line(service, status, time.monotonic())
-            if not detail.done and not detail.error:  # only the leader decides on success and failure
+            if "Switched" in item:
+                errors = [one_line(slot["Error"]) for slot in status.get("Slots", ()) if "Error" in slot]
+                texts[detail.name] = ": ".join([progress_of(item), *errors[:1]])
+            elif not detail.done and not detail.error:  # only the leader decides on success and failure
                 texts[detail.name] = detail.text
         return texts
 

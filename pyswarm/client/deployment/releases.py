@@ -39,7 +39,12 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         cluster = across_restarts(lambda: client.get("/swarm"), NOTHING_CHANGED, reporter.warn)
     policy = options.policy or cluster["Spec"].get("ReleasePolicy", SWARM)
     level = cluster.get("FeatureLevel", 0)
-    options = options._replace(policy=policy, has_releases=level >= LEVEL_0_4, stores_origin=level >= LEVEL_0_5)
+    options = options._replace(
+        policy=policy,
+        has_releases=level >= LEVEL_0_4,
+        stores_origin=level >= LEVEL_0_5,
+        has_watch=level >= LEVEL_0_5,
+    )
     if policy == SAFE:
         require_releases(options, "the release policy safe")
     if options.ttl:

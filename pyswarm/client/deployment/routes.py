@@ -33,6 +33,12 @@ def removed_routes(current: Iterable[api.ServiceSpec], desired: Iterable[api.Ser
     return {key: name for key, name in _owners(current).items() if key not in kept}
 
 
+def former_owner(current: Iterable[api.ServiceSpec], desired: Iterable[api.ServiceSpec]) -> str:
+    """Return the name of one of the `current` specs that has a route of the `desired` ones; empty if none has."""
+    wanted = _owners(desired)
+    return next((name for key, name in _owners(current).items() if key in wanted), "")
+
+
 def report_removed_routes(
     current: Iterable[api.ServiceSpec], desired: Iterable[api.ServiceSpec], reporter: Reporter
 ) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 
 from core.clock import SECOND
-from core.settings import autoscale, ready
+from core.settings import autoscale, ready, updates
 from core.settings.routes import valid_routes
 from core.settings.volumes import SHARING, Sharing, settings_of
 from pyswarm.client.compose.document import Table
@@ -23,12 +23,16 @@ from pyswarm.common import api
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 _MONITOR = 20 * SECOND
 _START_PERIOD = "5m"
+_DRAIN_TIMEOUT = "30s"
 _MAX_PORTS = 100
 _EXPOSED = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/tcp)?", re.IGNORECASE)
 
 
-def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack) -> list[api.ServiceSpec]:
-    """Return copies of the specs with the defaults for all that the files leave out. Both have the same order."""
+def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack, has_watch: bool) -> list[api.ServiceSpec]:
+    """Return copies of the specs with the defaults for all that the files leave out. Both have the same order.
+
+    `has_watch` is whether the cluster knows the labels of `core.settings.updates`.
+    """
     specs = {service["Name"]: deepcopy(service) for service in services}
     lasting = [
         (spec, table)
@@ -45,19 +49,48 @@ def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack) -> lis
             spec["Labels"].setdefault(ready.LABEL, ",".join(map(str, _ports(spec, table))))
         update = spec.setdefault("UpdateConfig", {"Parallelism": 1})
         update.setdefault("Monitor", _MONITOR)
-        if ready.valid_settings(spec["Labels"]).ports and not obstacle(spec, specs):
+        if ready.valid_settings(spec["Labels"]).ports and not obstacles(spec, specs):
             update.setdefault("Order", START_FIRST)
         if update.get("Order") == START_FIRST:
             spec.setdefault("RollbackConfig", {"Parallelism": 1}).setdefault("Order", START_FIRST)
+        if has_watch and _overlaps_as_server(spec, specs):
+            spec["Labels"].setdefault(updates.DRAIN_TIMEOUT, _DRAIN_TIMEOUT)
+            if not _asks_for_batches(spec, table):
+                spec["Labels"].setdefault(updates.SWITCH, "true")
     return list(specs.values())
 
 
-def obstacle(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> str:
-    """Return why an old and a new task of the service may not run together, with advice; empty if they may.
+def obstacles(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> list[str]:
+    """Return each reason why an old and a new task of the service may not run together, with advice.
 
     `specs` has the stack's services by name, for the service's sidecars.
     """
-    return next((text for name in group_of(spec, specs) for text in _obstacles(specs[name])), "")
+    return list(dict.fromkeys(text for name in group_of(spec, specs) for text in _obstacles(specs[name])))
+
+
+def has_dependents(name: str, specs: Mapping[str, api.ServiceSpec]) -> bool:
+    """Return whether a service outside its group names the service in `depends_on`."""
+    others = [spec for spec in specs.values() if main_of(spec) != name]
+    return any(item["Service"] == name for spec in others for item in spec.get("DependsOn") or ())
+
+
+def _overlaps_as_server(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> bool:
+    """Return whether the service has clients, and may run twice. Without a named port, only its tasks can tell more."""
+    ports = ready.valid_settings(spec["Labels"]).ports
+    if ports is None or not (ports or has_dependents(spec["Name"], specs)):
+        return False
+    order = spec["UpdateConfig"].get("Order")
+    return order == START_FIRST or (order is None and not obstacles(spec, specs))
+
+
+def _asks_for_batches(spec: api.ServiceSpec, table: Table) -> bool:
+    """Return whether the file's `parallelism` or `delay` keeps some replicas from starting with the others."""
+    stated = Section(table, "").section("deploy").section("update_config")
+    if _is_single(spec) or not ("parallelism" in stated or "delay" in stated):
+        return False
+    parallelism = spec["UpdateConfig"].get("Parallelism", 1)
+    replicas = spec["Mode"].get("Replicated", {}).get("Replicas", 1)
+    return parallelism > 0 and (parallelism < replicas or autoscale.LABEL in spec["Labels"])
 
 
 def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:

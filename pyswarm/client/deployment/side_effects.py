@@ -4,16 +4,15 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from itertools import starmap
 
-from core.settings import ready
 from core.settings.hazards import HazardCode
-from core.settings.routes import valid_routes
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
+from pyswarm.client.deployment.outages import outage_of_restart, outages_of_moves, outages_of_networks
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.safe_defaults import START_FIRST, obstacle
 from pyswarm.client.hazards import hazards_of, report
-from pyswarm.client.lookups import filters_for, network_names, services_by_name
+from pyswarm.client.lookups import filters_for, network_names, services_by_name, specs_of
 from pyswarm.client.stopping import is_job
+from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
 from pyswarm.common.spec_changes import changes, versions
@@ -60,9 +59,9 @@ def warn_of_side_effects(
     running = _running_tasks(client, desired.name)
     unannounced = set()
     for spec in replaced:
-        tasks = running.get(spec["Name"])
-        if tasks and (text := outage(spec, specs, tasks)):
-            reporter.warn(text)
+        tasks = running.get(main_of(spec) or spec["Name"])  # a sidecar restarts its whole group
+        if tasks and (text := outage_of_restart(specs.get(main_of(spec) or "", spec), specs, tasks)):
+            reporter.warn_once(text)
         else:
             unannounced.add(spec["Name"])
     names = [spec["Name"] for spec in checked]
@@ -70,6 +69,17 @@ def warn_of_side_effects(
         is_outage = hazard["Code"] == HazardCode.RESTARTED and hazard["Service"] in unannounced
         if is_outage or hazard["Code"] == HazardCode.UNNAMED_VOLUME:
             report([hazard], reporter.warn_once)
+
+
+def warn_of_moves(
+    client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], reporter: Reporter
+) -> None:
+    """Warn of the outages from routes, ports and networks that change their services."""
+    current = specs_of(existing)
+    specs = {spec["Name"]: spec for spec in desired.services}
+    networks = network_names(client) if current else {}
+    for text in (*outages_of_moves(current, specs), *outages_of_networks(current, specs, networks)):
+        reporter.warn(text)
 
 
 def _running_tasks(client: Client, stack: str) -> dict[str, list[api.Task]]:
@@ -83,22 +93,3 @@ def _running_tasks(client: Client, stack: str) -> dict[str, list[api.Task]]:
         return {}
     services = services_by_name(client, stack)
     return {name: by_service_id.get(service["ID"], []) for name, service in services.items()}
-
-
-def outage(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec], tasks: Sequence[api.Task]) -> str:
-    """Return why clients notice the replacement of the running `tasks`, and what avoids it; empty if they do not."""
-    ports, update = ready.valid_settings(spec["Labels"]).ports, spec.get("UpdateConfig") or {}
-    if ports is None or update.get("Order") == START_FIRST:
-        return ""
-    name, reason = spec["Name"], obstacle(spec, specs)
-    opened = sorted({port for task in tasks for port in task["Status"].get("Readiness", {}).get("OpenPorts", ())})
-    if opened and not (ports or reason):
-        return (
-            f"! {name} listens, but names no port, so its clients fail while it restarts. If two of its tasks may "
-            f"run at the same time, add `expose: {opened}`"
-        )
-    if not (ports or opened) or 0 < update.get("Parallelism", 1) < len(tasks):
-        return ""
-    sites = ", ".join(dict.fromkeys(route.key.removesuffix("/") for route in valid_routes(spec["Labels"])))
-    subject = f"{sites} is down while {name} restarts" if sites else f"{name} is down while it restarts"
-    return f"! {subject}: {reason or 'its `update_config` has the order stop-first'}"

@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from core.clock import SECOND
@@ -29,11 +29,10 @@ def wait_for_services(
     services: Sequence[ServiceProgress],
     reporter: Reporter,
     timeout: int | None = None,
-    silent: Collection[str] = (),
 ) -> bool:
     """Show the services' progress until all have converged. An interrupt ends the wait, but not the change.
 
-    Return False after an interrupt. The services in `silent` have a line only while they are not done.
+    Return False after an interrupt.
 
     Raise OperationFailed with the reasons if a service fails, or after `timeout` nanoseconds. If `timeout` is 0,
     there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT, or FAILURE_TIMEOUT for failing tasks.
@@ -67,9 +66,9 @@ def wait_for_services(
     try:
         while True:
             report = across_restarts(poll, hint, reporter.warn, time_left())
-            show(_shown_lines(report, services, silent))
+            show(_shown_lines(report, services))
             if report.done:
-                _conclude(stack, services, reporter)
+                conclude(stack, {service.name: service.verification for service in services}, reporter)
                 return True
             if report.error or time_left() < 0:
                 lines = across_restarts(reasons, hint, reporter.warn, time_left())
@@ -82,9 +81,8 @@ def wait_for_services(
         return False
 
 
-def _shown_lines(report: Report, services: Sequence[ServiceProgress], silent: Collection[str]) -> list[Line]:
-    hidden = {service.name for service in services if service.done and service.name in silent}
-    lines = [line for line in report.lines if line.label not in hidden]
+def _shown_lines(report: Report, services: Sequence[ServiceProgress]) -> list[Line]:
+    lines = list(report.lines)
     if not report.error:  # the error repeats the warnings
         lines += warnings_of(services)
     return lines
@@ -95,16 +93,16 @@ def not_up(stack: str, limit: int | None) -> str:
     return f"{stack} did not come up{f' within {format_duration(limit)}' if limit else ''}:"
 
 
-def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporter) -> None:
-    """Report the findings about services that have come up, and the URLs of their routes."""
+def conclude(stack: str, services: Mapping[str, Verification], reporter: Reporter) -> None:
+    """Report the findings about services that have come up, and the URLs of their routes. The keys are names."""
     remarks: dict[str, api.Finding] = {}
-    for service in services:
-        for item in service.verification.remarks:
-            message = item["Message"] if item["Kind"] == VOLUME else f"{service.name}: {item['Message']}"
+    for name, verification in services.items():
+        for item in verification.remarks:
+            message = item["Message"] if item["Kind"] == VOLUME else f"{name}: {item['Message']}"
             remarks[message] = {**item, "Message": message}
     for line in labelled(remarks.values()):
         reporter.warn(line)
-    if problems := [item for service in services for item in service.verification.problems]:
+    if problems := [item for verification in services.values() for item in verification.problems]:
         reporter.status(f"Stack {stack} is up to date, {attention(problems)}")
-    for line in url_lines(sorted(url for service in services for url in service.verification.urls)):
+    for line in url_lines(sorted(url for verification in services.values() for url in verification.urls)):
         reporter.status(line)

@@ -26,8 +26,6 @@ class Convergence:
 
     reference: str
     before: api.ChangedService | None = None
-    is_stable: bool = False
-    """Whether the monitoring period is known to be over."""
     _rollback_cause: str = field(default="", init=False)
     _canary: api.TaskSpec | None = field(default=None, init=False)
     """The TaskTemplate of the first canary update that was seen."""
@@ -84,7 +82,7 @@ class Convergence:
         self._failed = False
         if self._converged_at is None:
             self._converged_at = now
-        remaining = 0 if self.is_stable else _monitor(service) - (now - self._converged_at)
+        remaining = _monitor(service) - (now - self._converged_at)
         if remaining > 0 or status["Phase"] not in _SETTLED:
             seconds = max(math.ceil(remaining), 1)
             return Report([Line(VERIFY, f"Waiting {seconds} seconds to verify that tasks are stable...")])

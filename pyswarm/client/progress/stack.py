@@ -30,8 +30,6 @@ class ServiceProgress:
     before: api.Service | None = None
     is_rollback: bool = False
     is_one_shot: bool = False
-    is_stable: bool = False
-    """Whether the monitoring period is known to be over."""
     done: bool = field(default=False, init=False)
     error: str = field(default="", init=False)
     is_error_generic: bool = field(default=False, init=False)
@@ -81,7 +79,7 @@ class ServiceProgress:
         """Return the progress of the tasks, checked against the service's findings."""
         is_job = "JobStatus" in service
         if self._wait is None:
-            self._wait = JobProgress() if is_job else Convergence(self.name, self.before, self.is_stable)
+            self._wait = JobProgress() if is_job else Convergence(self.name, self.before)
         report = self._wait.report(service, status, now)
         is_open = self.is_one_shot and not is_job and bool(status["Active"] or status["Done"] < status["Total"])
         if is_open:

@@ -37,6 +37,13 @@ class Verification:
     _failing_since: float | None = field(default=None, init=False)
     _first_texts: dict[tuple[str, int], str] = field(default_factory=dict, init=False)
 
+    @classmethod
+    def of(cls, findings: Sequence[api.Finding]) -> "Verification":
+        """Return a verification that has read these findings."""
+        verification = cls(lambda: findings)
+        verification.findings = findings
+        return verification
+
     @property
     def problems(self) -> list[api.Finding]:
         """The errors and warnings that keep the service from being called converged."""

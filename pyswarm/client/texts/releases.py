@@ -1,6 +1,6 @@
 """Texts for the API's releases. This module does no I/O."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from core.clock import SECOND
 from core.settings.releases import Action, Cause, Progress, Spared, State
@@ -56,7 +56,12 @@ def heading(release: api.Release) -> str:
 
 def progress_of(item: api.ReleasedService) -> str:
     """Return how far a release has come with one of its services."""
-    tasks = f"{item.get('Running', 0)} out of {item.get('Desired', 0)} tasks"
+    count = f"{item.get('Running', 0)} out of {item.get('Desired', 0)}"
+    tasks = f"{count} tasks"
+    if item.get("Switched"):
+        return "clients have switched to the new tasks; the old ones stay during the watch"
+    if "Switched" in item:
+        return f"{count} new tasks are ready; the old ones serve"
     match item["Progress"]:
         case Progress.WAITING if item["Name"] in item.get("WaitsFor", ()):
             return "waits for its run in an earlier release"
@@ -66,6 +71,8 @@ def progress_of(item: api.ReleasedService) -> str:
             return tasks
         case Progress.WATCHING:
             return f"{tasks}, waiting to verify that they are stable"
+        case Progress.RETIRING:
+            return "waiting for the old tasks to finish their requests and stop"
         case Progress.DONE if item["Action"] == Action.REMOVE:
             return "removed"
         case Progress.DONE:
@@ -100,8 +107,11 @@ def cause_of(cause: api.ReleaseCause) -> str:
     return ": ".join(filter(None, (cause.get("Service"), cause["Message"])))
 
 
-def ending(release: api.Release) -> Iterator[str]:
-    """Yield the lines that say how a release has ended, and which state the stack has."""
+def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
+    """Yield the lines that say how a release has ended, and which state the stack has.
+
+    `errors` are those that the stack's services have after a revert.
+    """
     stack = release["Stack"]
     name = f"Release {release['Number']}"
     if release["State"] == State.SUCCEEDED:
@@ -122,8 +132,13 @@ def ending(release: api.Release) -> Iterator[str]:
         yield from (f"    {command}" for command in first["RestoreCommands"])
     if release["State"] == State.REVERTED:
         verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
-        serving = f": release {release['Previous']} serves" if release.get("Previous") else ""
-        yield f"{name} was {verb}{serving}"
+        if errors:
+            yield f"{name} was {verb}, but the earlier version does not work either:"
+            yield from (f"    {error}" for error in errors)
+        elif release.get("Previous"):
+            yield f"{name} was {verb}: release {release['Previous']} serves"
+        else:
+            yield f"{name} was {verb}"
         return
     if failure := release.get("RevertCause"):
         yield f"The revert has failed too: {cause_of(failure)}"

@@ -22,6 +22,7 @@ class Route(TypedDict):
     Allow: Sequence[str]
     Idempotent: bool
     Password: NotRequired[str]
+    Check: NotRequired[str]
     ServiceID: str
     ServiceName: str
     Stack: str

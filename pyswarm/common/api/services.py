@@ -220,6 +220,7 @@ class ReleaseProgress(TypedDict, total=False):
     Running: int
     Desired: int
     WaitsFor: list[str]
+    Switched: bool
     Findings: list[Finding]
 
 
@@ -231,6 +232,8 @@ class ReleasedService(ReleaseProgress, ReleaseSpecs):
     Action: str
     OneShot: NotRequired[bool]
     NotReverted: NotRequired[str]
+    Conflict: NotRequired[str]
+    """Why the service is removed before the others change."""
 
 
 class ReleaseBackup(TypedDict):

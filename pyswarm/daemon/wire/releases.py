@@ -126,7 +126,7 @@ def _show_service(member: ReleasedService) -> api.ReleasedService:
     return {
         "Name": member.name,
         "Action": member.action,
-        **omit_zero(OneShot=member.is_one_shot, NotReverted=member.spared),
+        **omit_zero(OneShot=member.is_one_shot, NotReverted=member.spared, Conflict=member.conflict),
     }
 
 

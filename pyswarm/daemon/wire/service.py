@@ -5,7 +5,6 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import (
-    CanaryStatus,
     DependencyCondition,
     EndpointSpec,
     FailureAction,
@@ -108,7 +107,7 @@ def show_service(service: Service, *, defaults: bool = False) -> api.Service:
             UpdateStatus=_show_update_status(service.update_status) if service.update_status else None,
             JobStatus=_show_job(service.job_status) if service.job_status else None,
         ),
-        **omit_none(Canary=_show_canary(service.canary, service.spec) if service.canary else None),
+        **omit_none(Canary=_show_canary(service)),
         **_show_workload(service),
         **omit_none(Rebalance=show_rebalance(service.rebalance) if service.rebalance else None),
         **omit_zero(
@@ -150,8 +149,11 @@ def _show_workload(service: Service) -> api.Workload:
     return {}
 
 
-def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> api.Canary:
-    settings = settings_of(spec).canary
+def _show_canary(service: Service) -> api.Canary | None:
+    status = service.canary
+    if status is None or status.is_switch:
+        return None
+    settings = settings_of(service.spec).canary
     return {
         "Step": status.step + 1,
         "Steps": list(settings.steps if settings else ()),

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from core.model import ContainerStatus, Network, Readiness, Task, TaskStatus
+from manager.queries.clients import is_shown_as_canary
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.endpoint import show_ports
@@ -22,7 +23,7 @@ def show_without_spec(task: Task, networks: Mapping[str, Network]) -> api.TaskWi
         **show_meta(task.id, task.meta),
         "Labels": {},
         "ServiceID": task.service_id,
-        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=task.is_canary),
+        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_shown_as_canary(task)),
         "Status": _show_status(task.status),
         "DesiredState": task.desired_state.name.lower(),
         **omit_zero(NetworksAttachments=show_attachments(task, networks)),
@@ -37,7 +38,7 @@ def show_short_task(task: Task) -> api.ShortTask:
         "ID": task.id,
         "CreatedAt": show_time(task.meta.created_at),
         "ServiceID": task.service_id,
-        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=task.is_canary),
+        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_shown_as_canary(task)),
         "Image": task.spec.container.image,
         "Status": _show_status(task.status),
         "DesiredState": task.desired_state.name.lower(),

@@ -26,6 +26,8 @@ class Script:
     exit_code: int = 0
     healthy_after: float = 0.0
     stop_delay: float = 0.0
+    busy_for: float = 0.0
+    """Seconds until the container has no open requests."""
 
 
 @dataclass(slots=True)
@@ -167,6 +169,9 @@ class FakeController:
             raise UnhealthyError(container.unhealthy.result())
         if code := container.ended.result():
             raise ExitError(code)
+
+    async def until_idle(self) -> None:
+        await asyncio.sleep(self._script.busy_for)
 
     async def shutdown(self) -> None:
         self._executor.check()

@@ -234,7 +234,7 @@ class _Settling(LoneConsensus):
         controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
         controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)
         controllers = (_VolumesWithShortTimer(new_id) if isinstance(c, VolumeKeeper) else c for c in controllers)
-        releases = _ReleasesWithShortTimer(new_id, lambda _: NO_REPORTS)
+        releases = _ReleasesWithShortTimer(new_id, lambda _: NO_REPORTS, lambda _: ServiceTraffic())
         self._runner = ControllerRunner([releases, *controllers, _ImageKeeperWithoutTimer(), agents])
         self._wake_up: int | None = None
         self._events: list[Event] = []

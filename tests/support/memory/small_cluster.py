@@ -72,7 +72,8 @@ class SmallCluster:
         self.readings = Readings()
         self.routing = NO_REPORTS
         controllers = new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__, self.readings)
-        self._runner = ControllerRunner([ReleaseSupervisor(self.new_id, lambda ids: self.routing), *controllers])
+        releases = ReleaseSupervisor(self.new_id, lambda ids: self.routing, self.traffic.__getitem__)
+        self._runner = ControllerRunner([releases, *controllers])
         self._events: list[Event] = []
         self._wake_up: int | None = self.now
 

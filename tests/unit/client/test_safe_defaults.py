@@ -9,7 +9,7 @@ from core.settings import ready
 from core.settings.volumes import SHARING
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment.safe_defaults import obstacle, with_safe_defaults
+from pyswarm.client.deployment.safe_defaults import obstacles, with_safe_defaults
 from pyswarm.common import api
 from pyswarm.common.spec_changes import changes
 
@@ -33,7 +33,9 @@ def specs_of(text: str, folder: Path, is_safe: bool = True) -> dict[str, api.Ser
     (folder / "compose.yaml").write_text(text)
     stack = load([str(folder / "compose.yaml")], {}, name="s")
     services = [service_body(stack, "s", key) for key in stack.services]
-    return {item["Name"]: item for item in (with_safe_defaults(services, stack) if is_safe else services)}
+    return {
+        item["Name"]: item for item in (with_safe_defaults(services, stack, has_watch=True) if is_safe else services)
+    }
 
 
 def orders(spec: api.ServiceSpec) -> list[str | None]:
@@ -92,7 +94,7 @@ def test_service_stays_stop_first(keys: str, reason: str, tmp_path: Path):
     rest = "volumes: {vol: {}}\nnetworks: {n: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}"
     specs = specs_of(f"services: {{a: {{image: a, expose: [80], {keys}}}}}\n{rest}", tmp_path)
     assert "start-first" not in orders(specs["s_a"])
-    assert reason in obstacle(specs["s_a"], specs)
+    assert reason in "".join(obstacles(specs["s_a"], specs))
 
 
 def test_volume_of_a_sidecar_keeps_its_main_service_stop_first(tmp_path: Path):

@@ -8,11 +8,12 @@ from aiohttp import web
 
 from core.errors import NotFound
 from core.model import Release, ReleaseRequest, Service
-from core.settings.releases import Outcome, Progress, State
+from core.settings.releases import Cause, Outcome, Progress, State
 from core.units import format_size
 from manager.control.for_teams import own_findings
-from manager.control.releases.progress import Judge, Verdict
-from manager.diagnosis import Finding, in_order, of_task
+from manager.control.releases.progress import Judge
+from manager.control.releases.service_progress import Verdict
+from manager.diagnosis import Code, Finding, Severity, in_order, of_task
 from manager.queries.releases import (
     changed_services,
     differing_services,
@@ -26,7 +27,7 @@ from manager.queries.releases import (
 from manager.state.store import View
 from pyswarm.common import api
 from pyswarm.common.http import json_response, parse_json
-from pyswarm.common.json_objects import omit_zero
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.services import warnings_about
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
@@ -85,7 +86,10 @@ async def list_releases(request: web.Request) -> web.Response:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    """Return a release with the `Progress` and the `Findings` of its services. `specs` adds their specs."""
+    """Return a release with the `Progress` and the `Findings` of its services. `specs` adds their specs.
+
+    While a service has old and new tasks for a switch, `Switched` says whether the new ones have the clients.
+    """
     cluster, stack, number = control(request), request.match_info["stack"], request.match_info["number"]
     view, _ = await cluster.read_state()
     routing = await routing_of(cluster, services_of(view, stack).values())
@@ -169,8 +173,13 @@ def _shown(
 def _findings(view: View, release: Release, name: str, verdict: Verdict, now: int) -> list[Finding]:
     """Return the findings about a service that is not done. For the cause of a failure, return those of its task."""
     cause = next((item for item in (release.cause, release.revert_cause) if item and item.service == name), None)
-    if cause is not None and (task := view.task(cause.task_id)) and (found := of_task(view, task, now)):
-        return found
+    task = view.task(cause.task_id) if cause else None
+    if cause is not None and task is not None:
+        found = of_task(view, task, now)
+        if cause.code == Cause.NOT_READY and not any(item.is_problem for item in found):
+            return [Finding(Code.NOT_READY, Severity.ERROR, cause.message, task=task)]  # this shows the task's output
+        if found:
+            return found
     if verdict.status is None or verdict.progress in (Progress.DONE, Progress.REVERTED):
         return list(verdict.routes)
     return in_order([*verdict.status.findings, *verdict.routes])
@@ -184,4 +193,5 @@ async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[F
     counts: api.ReleaseProgress = (
         {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}
     )
-    return {"Progress": verdict.progress, **counts, **omit_zero(WaitsFor=list(verdict.waits_for), **shown)}
+    details: api.ReleaseProgress = omit_zero(WaitsFor=list(verdict.waits_for), **shown)
+    return {"Progress": verdict.progress, **counts, **details, **omit_none(Switched=verdict.has_switched)}

@@ -89,7 +89,7 @@ def _show(view: View, service: Service, route: Route, findings: list[Finding], s
         "ServiceID": service.id,
         "ServiceName": service.spec.name,
         "Stack": service.spec.labels.get(STACK, ""),
-        **omit_zero(Certificate=served, Password=route.password),
+        **omit_zero(Certificate=served, Password=route.password, Check=route.check),
         "Answers": answers(findings),
         **show_findings(findings),
         "Servers": servers,

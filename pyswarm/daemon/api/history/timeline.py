@@ -19,6 +19,7 @@ from core.model import (
     Volume,
 )
 from core.model.certificates import OWN
+from manager.queries.clients import is_shown_as_canary
 from manager.queries.tasks import is_wanted
 from manager.routing.certificates.keeper import names_needed_by
 from manager.routing.certificates.pem import show_time
@@ -248,7 +249,7 @@ class _Past:
         if task.scheduled_at:
             return "its run has ended"
         if task.is_canary and task.desired_state is not TaskState.REMOVE:
-            return "its canary update has ended"
+            return "its canary update has ended" if is_shown_as_canary(task) else "its update was undone or replaced"
         if task.spec_version != service.spec_version and task.spec != service.spec.task:
             return "replaced by a task with the new settings"
         if service.rebalance is not None and not service.rebalance.completed_at:

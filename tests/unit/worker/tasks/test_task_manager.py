@@ -320,3 +320,26 @@ async def test_one_off_task_starts_only_after_a_client_has_attached():
     assert watched.states[-1] is S.READY
     watched.manager.attached()
     await watched.until(S.RUNNING)
+
+
+@pytest.mark.parametrize(("busy_for", "waited"), [(0, 0), (12, 12), (100, 30)])
+async def test_stop_signal_waits_for_open_requests_up_to_the_drain_timeout(busy_for, waited):
+    watched = Watched(make_task(ingress=True), FakeExecutor(script=lambda task: Script(busy_for=busy_for)))
+    await watched.until(S.RUNNING)
+    begin = asyncio.get_running_loop().time()
+    watched.set_desired(S.SHUTDOWN)
+    watched.manager.allow_requests(30)
+    watched.manager.release()
+    await watched.until(S.SHUTDOWN)
+    assert asyncio.get_running_loop().time() - begin == pytest.approx(waited, abs=0.1)
+
+
+async def test_routers_get_the_drain_timeout_if_it_is_longer_than_the_grace_period():
+    watched = Watched(make_task(ingress=True))
+    await watched.until(S.RUNNING)
+    begin = asyncio.get_running_loop().time()
+    watched.set_desired(S.SHUTDOWN)
+    watched.manager.allow_requests(30)
+    watched.manager.drain()
+    await watched.until(S.SHUTDOWN)
+    assert asyncio.get_running_loop().time() - begin == pytest.approx(30, abs=0.1)

@@ -75,7 +75,7 @@ def test_nothing_changes_until_the_backup_has_ended_also_under_a_new_leader():
     assert (stack.specs(), stack.jobs(BACKUP)) == (before, jobs)
     assert stack.volume().backup.is_manual
     stack.end_backup()
-    assert (stack.version(), set(stack.specs())) == (2, {"db", "web", "migrate", "new"})
+    assert (stack.version(), set(stack.specs())) == (2, {"db", "web", "migrate", "new", "old"})
     assert restore_commands(release_of(stack, 2)) == ["pyswarm volume restore data --target offsite --from abcd"]
 
 

@@ -1,0 +1,65 @@
+"""Compares the errors of a stack's routes during a release's watch with those before the release."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.model import ReleaseWatch
+from core.model.traffic import RouteCounts, RoutingStatus
+from manager.routing.traffic import REPORT_DELAY, is_clearly_worse
+
+_FEWEST_ERRORS = 10
+"""Fewer errors never fail a release. The counts are judged many times, so a significance test alone would not do."""
+_LEAST_RISE = 0.05
+"""The share of failed requests must rise by this much. On a busy site, a tiny rise is significant too."""
+_FEWEST_REQUESTS_BEFORE = 20
+_RECOVERY = 10 * SECOND
+"""The time (ns) in which programs may still fail after an announced outage, until they have reconnected."""
+
+
+def with_counts_before(watch: ReleaseWatch, routing: RoutingStatus, totals: Sequence[RouteCounts]) -> ReleaseWatch:
+    """Return `watch` with the counts of the last minute.
+
+    For a site that has just broken, take only the latest counts. For a quiet one, take all `totals` of this leader.
+    """
+    counts = sum((route.recent for route in routing.routes), RouteCounts())
+    latest = sum((route.latest for route in routing.routes), RouteCounts())
+    if latest.mostly_fail:
+        counts = latest
+    elif counts.requests < _FEWEST_REQUESTS_BEFORE:
+        counts = sum(totals, RouteCounts())
+    return replace(watch, requests_before=counts.requests, errors_before=counts.server_errors, has_counts=True)
+
+
+def excess_of_errors(counts: RouteCounts, before: ReleaseWatch) -> str:
+    """Return why the `counts` of a watch fail its release; empty if they do not."""
+    errors = counts.server_errors
+    if errors < _FEWEST_ERRORS:
+        return ""
+    message = f"{errors} of {counts.requests} requests to the stack's routes have failed with the new version"
+    if not before.requests_before:
+        return message if counts.mostly_fail else ""
+    if errors / counts.requests - before.errors_before / before.requests_before < _LEAST_RISE:
+        return ""
+    if not is_clearly_worse(errors, counts.requests, before.errors_before, before.requests_before):
+        return ""
+    return f"{message}, and {before.errors_before} of {before.requests_before} before"
+
+
+class ErrorWatch:
+    """Counts a stack's requests while all its services serve the new version. A new leader begins again."""
+
+    def __init__(self, duration: int, follows_outage: bool, now: int) -> None:
+        """`duration` is in nanoseconds."""
+        self.ends_at = now + duration
+        delay = _RECOVERY if follows_outage else REPORT_DELAY
+        self._counts_from = now + min(delay, duration // 2)
+        self._totals: Mapping[str, RouteCounts] = {}
+        self.counts = RouteCounts()
+
+    def observe(self, totals: Mapping[str, RouteCounts], now: int) -> None:
+        """Add the increase of `totals`, which has the sums of each service's requests by its id."""
+        if now > self._counts_from:
+            for service_id, total in totals.items():
+                self.counts += total - self._totals.get(service_id, total)
+        self._totals = totals

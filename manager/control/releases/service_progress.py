@@ -1,0 +1,284 @@
+"""Judges one service that has its spec from a release, by its status and its findings."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from core.clock import SECOND
+from core.model import (
+    Protocol,
+    ReadyState,
+    Release,
+    ReleaseCause,
+    ReleasedService,
+    Service,
+    ServiceSpec,
+    Task,
+    UpdateOrder,
+    UpdateStatus,
+)
+from core.settings import ready
+from core.settings.releases import NO_LIMIT, Action, Cause, Progress, State
+from core.settings.service import settings_of
+from core.units import format_duration
+from manager.control.releases.one_shots import is_busy
+from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
+from manager.diagnosis.remedies import exceeded_default, has_failed, reason_of
+from manager.diagnosis.tasks import label_of
+from manager.orchestrator.rollout import DEFAULT_MONITOR
+from manager.orchestrator.start_conditions import has_completed
+from manager.orchestrator.update_status import config_of, failure_of
+from manager.queries.clients import is_switched, is_switching, listens
+from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
+from manager.queries.sidecars import is_sidecar
+from manager.queries.tasks import host_of, is_dead, is_dirty, newest
+from manager.routing.switch import watch_end
+from manager.state.store import PENDING, View
+
+MAX_ATTEMPTS = 3
+"""A one-shot service fails its release with this number of failed tasks in a slot."""
+RETRY_LIMIT = 300 * SECOND
+"""How long (ns) the tasks of a service may keep failing if no update pauses, or may run without their port."""
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    progress: Progress
+    waits_for: Sequence[str] = ()
+    """A waiting service without these is due."""
+    status: ServiceStatus | None = None
+    routes: Sequence[Finding] = ()
+    cause: ReleaseCause | None = None
+    active_until: int = 0
+    """The time (ns) of the last progress, or the end of a planned wait."""
+    watch_time: int = 0
+    """The monitor period (ns) of the service's new tasks; 0 if it has none."""
+    was_down: bool = False
+    """Whether the old tasks of a server have stopped before the new ones started."""
+    has_switched: bool | None = None
+    """Whether the new tasks have the clients; None unless old and new tasks run side by side for a switch."""
+
+
+def is_past_timeout(release: Release, now: int) -> bool:
+    """Return whether the release's own timeout, if it has one, no longer suspends the usual time limits."""
+    timeout = 0 if release.state == State.REVERTING else release.options.timeout
+    return timeout != NO_LIMIT and now >= release.meta.created_at + timeout
+
+
+class ServiceJudge:
+    """Judges a service to which the release, or its revert, has given `spec`."""
+
+    def __init__(
+        self, view: View, release: Release, member: ReleasedService, service: Service, spec: ServiceSpec, now: int
+    ) -> None:
+        assert service.release is not None
+        self._view = view
+        self._release = release
+        self._member = member
+        self._service = service
+        self._spec = spec
+        self._now = now
+        self._sent_at = service.release.at
+        self._is_revert = service.release.is_revert
+        self._is_first = is_first(release)
+        self._status = status_of(view, service, now)
+        self._config = config_of(view, service)
+        self._monitor = self._config.monitor or DEFAULT_MONITOR
+        if self._is_first and release.options.is_ordered:  # the long period of `safe` only serves a revert
+            self._monitor = min(self._monitor, DEFAULT_MONITOR)
+        self._new_tasks = [slot.task for slot in self._status.slots if slot.is_done and self._is_new(slot.task)]
+
+    def verdict(self, routes: RouteCheck) -> Verdict:
+        verdict = self._while_updating()
+        if self._needs_no_further_task():
+            return replace(verdict, progress=Progress.DONE)
+        if cause := self._cause_of_failure():
+            return replace(verdict, progress=Progress.FAILED, cause=cause)
+        if not self._tasks_are_ready():
+            return verdict
+        # A revert cannot correct a route.
+        findings = [] if self._is_revert else routes.of_service(self._service)
+        verdict = replace(verdict, routes=findings)
+        # A missing certificate is no reason for a revert.
+        findings = [item for item in findings if item.code is not Code.CERTIFICATE]
+        for item in findings:
+            if _is_error(item, Code.NOT_LISTENING) and not item.is_undecided:
+                return replace(verdict, progress=Progress.FAILED, cause=self._cause_in(Cause.WRONG_PORT, item))
+        if any(item.is_undecided or _is_error(item, Code.NO_SERVERS) for item in findings):
+            return verdict
+        return replace(verdict, progress=Progress.WATCHING if self._is_watched() else Progress.DONE)
+
+    def _while_updating(self) -> Verdict:
+        last_progress = max([self._sent_at, *map(self._ready_at, self._new_tasks)])
+        is_migrating = self._member.is_one_shot and is_busy(self._view, self._service)
+        if is_migrating or self._status.phase is Phase.CANARY:
+            last_progress = self._now
+        is_replaced = bool(self._new_tasks) and not self._member.is_one_shot
+        return Verdict(
+            Progress.UPDATING,
+            status=self._status,
+            active_until=last_progress + max(self._config.delay, self._monitor),
+            watch_time=self._monitor if is_replaced else 0,
+            was_down=is_replaced and self._follows_a_stop() and listens(self._view, self._service),
+            has_switched=is_switched(self._service) if is_switching(self._service) else None,
+        )
+
+    def _follows_a_stop(self) -> bool:
+        """Return whether the new tasks have waited for the stop of old tasks, or of a removed service."""
+        if self._member.action == Action.CREATE:
+            return any(item.conflict for item in self._release.services)
+        return self._config.order is UpdateOrder.STOP_FIRST
+
+    def _needs_no_further_task(self) -> bool:
+        service = self._service
+        if service.cron is not None or (service.spec.mode.is_job and is_sidecar(service)):
+            return True  # a new spec starts no task
+        if not self._member.is_one_shot or self._is_rolled_back():
+            return False
+        return has_completed(self._view, service) or 0 in (count_of(service.spec), service.spec.completions)
+
+    def _cause_of_failure(self) -> ReleaseCause | None:
+        if self._is_rolled_back() or self._has_failed_tasks():
+            return self._failure()
+        if not self._is_first:  # in a new stack, the database may still start
+            for item in self._status.findings:
+                if _is_error(item, Code.NOT_READY) and item.task is not None:
+                    return self._cause_in(Cause.NOT_READY, item)
+        for task in self._without_port():
+            if self._is_late(self._ready_at(task)) and task.status.readiness is not None:
+                reason = ready.reason(task.status.readiness)
+                message = f"{label_of(self._view, task)} has run for {format_duration(RETRY_LIMIT)}, but {reason}"
+                message += f"; if the port stays unused, set the service's label {ready.LABEL}={ready.OFF}"
+                return ReleaseCause(Cause.NOT_READY, message, self._member.name, task.id)
+        return None
+
+    def _is_rolled_back(self) -> bool:
+        return not has_same_settings(self._spec, self._service.spec)
+
+    def _has_failed_tasks(self) -> bool:
+        slots = self._status.slots
+        if any(slot.is_abandoned for slot in slots):
+            return True
+        streaks = [slot.task.failures for slot in slots if slot.task.failures]
+        if self._member.is_one_shot and not self._is_first:  # in a new stack, it may fail until its database runs
+            # After a short restart delay, the next task may run already, and then only it has the count.
+            counts = [*(streak.count for streak in streaks), *(slot.failures for slot in slots)]
+            return max(counts, default=0) >= MAX_ATTEMPTS
+        is_paused = self._status.phase in (Phase.PAUSED, Phase.ROLLBACK_PAUSED)
+        if not self._member.is_one_shot and (is_paused or self._has_failed_unproved()):
+            return True
+        failing_since = min((streak.since for streak in streaks), default=self._now)
+        return self._keeps_failing() and self._is_late(max(self._sent_at, failing_since))
+
+    def _has_failed_unproved(self) -> bool:
+        """Return whether a task has failed that belongs to a renamed service, or that has never opened its port."""
+        if self._release.watch is None or self._is_first or self._is_revert:
+            return False
+        removes_others = any(item.action == Action.REMOVE for item in self._release.services)
+        is_renamed = self._member.action == Action.CREATE and removes_others
+        is_update = self._member.action != Action.CREATE
+        for task in self._view.tasks_of_service(self._service.id):
+            is_own = self._is_new(task) and not is_dirty(self._view, task, self._service)
+            if is_own and has_failed(task) and (is_renamed or (is_update and self._lacks_port(task))):
+                return True
+        return False
+
+    def _keeps_failing(self) -> bool:
+        """Return whether the tasks fail again and again. During a switch, this finding is about the old tasks."""
+        has_finding = any(_is_error(item, Code.FAILURES) for item in self._status.findings)
+        return has_finding and not is_switching(self._service)
+
+    def _is_late(self, since: int) -> bool:
+        return is_past_timeout(self._release, self._now) and self._now - since >= RETRY_LIMIT
+
+    def _tasks_are_ready(self) -> bool:
+        status = self._status
+        canary = self._service.canary
+        if self._member.is_one_shot or self._keeps_failing() or self._without_port():
+            return False
+        if canary is not None:
+            return canary.is_switch and canary.step_started_at > 0
+        return status.phase is not Phase.STARTING and status.done >= status.total
+
+    def _without_port(self) -> list[Task]:
+        """Return the new tasks that run, but do not listen on a port that clients need."""
+        if self._release.watch is None:
+            return []
+        return [task for task in self._new_tasks if not is_dead(task) and self._lacks_port(task)]
+
+    def _lacks_port(self, task: Task) -> bool:
+        """Return whether the task has opened none of its ports, although it publishes one or an older task had one."""
+        named = settings_of(task.spec).ready.ports or frozenset()
+        if not named or task.status.readiness is None or _is_ready(task):
+            return False
+        published = {port.target_port for port in task.ports if port.protocol is Protocol.TCP}
+        others = self._view.tasks_of_service(self._service.id)
+        return bool(named & published) or any(_has_opened(other, named) for other in others)
+
+    def _is_watched(self) -> bool:
+        if is_switching(self._service):
+            return self._now < watch_end(self._view, self._service)
+        if self._status.phase not in (Phase.RUNNING, Phase.COMPLETE):
+            return True
+        starts = [self._ready_at(task) for task in self._new_tasks if not is_dead(task)]
+        if self._has_new_route_port():  # tasks that stay have not been checked on it, so the routers must try it
+            starts.append(self._sent_at)
+        return any(self._now < start + self._monitor for start in starts)
+
+    def _has_new_route_port(self) -> bool:
+        earlier = unpacked(self._release.specs).earlier.get(self._spec.name, self._spec)
+        known = {route.port for route in settings_of(earlier).routes}
+        return any(route.port not in known for route in settings_of(self._spec).routes)
+
+    def _failure(self) -> ReleaseCause:
+        """Return the cause with the task that has made the update fail, or else with the last failed task."""
+        status = self._status
+        task_id, reason = "", ""
+        if status.update_failure:
+            task_id, reason = failure_of(self._service.update_status or UpdateStatus())
+        if task_id or reason:
+            task = self._view.task(task_id)
+        else:
+            task = newest(filter(has_failed, self._view.tasks_of_service(self._service.id)))
+        if task is not None:
+            return ReleaseCause(self._failure_code(), self._described(task, reason), self._member.name, task.id)
+        fallback = status.cause.message if status.cause else "its tasks fail"
+        return ReleaseCause(self._failure_code(), reason or status.update_failure or fallback, self._member.name)
+
+    def _failure_code(self) -> Cause:
+        if self._member.is_one_shot:
+            return Cause.ONE_SHOT_FAILED
+        if self._is_rolled_back() and settings_of(self._spec).canary is not None:
+            return Cause.CANARY_FAILED
+        return Cause.TASK_FAILED
+
+    def _described(self, task: Task, reason: str) -> str:
+        host = f" on {host_of(self._view, task)}" if task.node_id else ""
+        when = " while it served clients" if _is_ready(task) and task.status.started_at else ""
+        reasons = filter(None, (reason or reason_of(task), exceeded_default(self._view, task)))
+        return f"task {task.service_name}.{task.place}{host} failed{when}: {'; '.join(reasons)}"
+
+    def _cause_in(self, code: Cause, finding: Finding) -> ReleaseCause:
+        return ReleaseCause(code, finding.message, self._member.name, finding.task.id if finding.task else "")
+
+    def _is_new(self, task: Task) -> bool:
+        return not 0 < task.meta.created_at < self._sent_at
+
+    def _ready_at(self, task: Task) -> int:
+        """Return when the task began to run, by the leader's clock. Its node may have sent later reports."""
+        if task.meta.version == PENDING:
+            return self._now
+        status = task.status
+        since_start = max(0, status.timestamp - status.started_at) if status.started_at and not is_dead(task) else 0
+        return max(task.meta.created_at, task.meta.updated_at - since_start)
+
+
+def _is_error(finding: Finding, code: Code) -> bool:
+    return finding.code is code and finding.severity is Severity.ERROR
+
+
+def _is_ready(task: Task) -> bool:
+    return task.status.readiness is not None and task.status.readiness.state is ReadyState.READY
+
+
+def _has_opened(task: Task, ports: frozenset[int]) -> bool:
+    return task.status.readiness is not None and not ports.isdisjoint(task.status.readiness.open_ports)

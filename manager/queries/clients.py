@@ -1,0 +1,74 @@
+"""Decides which version of a service gets the clients, while old and new tasks run side by side."""
+
+from collections.abc import Sequence
+from itertools import islice
+
+from core.model import Service, Task, TaskState
+from core.settings.service import settings_of
+from manager.queries.sidecars import may_serve, with_main_tasks
+from manager.queries.tasks import is_live, is_running, neighbours
+from manager.state.store import Event, EventKind, View
+
+_MAX_READ = 100
+"""The number of tasks that `listens` reads, so that its time does not grow with the service."""
+
+
+def is_switching(service: Service) -> bool:
+    """Return whether the service is between the start of a switch and its promotion or rollback."""
+    return service.canary is not None and service.canary.is_switch
+
+
+def is_switched(service: Service) -> bool:
+    """Return whether all clients go to the new tasks, while the old ones still run."""
+    return service.canary is not None and service.canary.is_switch and service.canary.share > 0
+
+
+def is_shown_as_canary(task: Task) -> bool:
+    """Return whether the task belongs to a canary update with steps. To users, a switch is an ordinary update."""
+    return task.is_canary and settings_of(task.spec).canary is not None
+
+
+def has_active_version(service: Service | None, task: Task) -> bool:
+    """Return whether the task has the version to which the service's name and published ports lead."""
+    return task.is_canary == (service is not None and is_switched(service))
+
+
+def may_get_clients(view: View, task: Task) -> bool:
+    """Return whether the service's name and published ports may lead to the task, once it runs."""
+    return has_active_version(view.service(task.service_id), task) and may_serve(view, task)
+
+
+def has_switched(event: Event) -> bool:
+    """Return whether the event gives a service's clients to its other version."""
+    service = event.object
+    old = event.old
+    return isinstance(service, Service) and isinstance(old, Service) and is_switched(old) != is_switched(service)
+
+
+def with_affected_tasks(view: View, events: Sequence[Event]) -> Sequence[Event]:
+    """Return `events`, followed by an event without a change for each task whose `may_get_clients` they affect."""
+    switched = [event.object.id for event in events if has_switched(event)]
+    tasks = [task for service_id in switched for task in view.tasks_of_service(service_id)]
+    return [*with_main_tasks(view, events), *(Event(EventKind.UPDATE, task, task) for task in tasks)]
+
+
+def listens(view: View, service: Service) -> bool:
+    """Return whether a running task of the service has reported an open TCP port."""
+    for task in islice(view.tasks_of_service(service.id), _MAX_READ):
+        readiness = task.status.readiness
+        if readiness is not None and readiness.open_ports and is_running(view, task):
+            return True
+    return False
+
+
+def drain_timeout_of(view: View, task: Task) -> int:
+    """Return how long (ns) the stop signal of a task may wait for its open requests.
+
+    The result is 0 if the slot's next task waits for this one, because the wait would prolong an outage.
+    """
+    service = view.service(task.service_id)
+    timeout = settings_of(service.spec if service else task.spec).updates.drain_timeout
+    if not timeout:
+        return 0
+    is_awaited = any(is_live(other) and other.desired_state is TaskState.READY for other in neighbours(view, task))
+    return 0 if is_awaited else timeout

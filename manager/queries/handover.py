@@ -1,0 +1,59 @@
+"""Finds the services of a stack that have the same route or published port, as during a rename.
+
+Of two such services, one has `Service.is_passive`, and the other gets the clients.
+"""
+
+from collections.abc import Iterable
+
+from core.host_addresses import PortHolders
+from core.model import PortConfig, PublishMode, Service, ServiceSpec
+from core.settings.labels import STACK
+from core.settings.service import settings_of
+from manager.queries.releases import active_release, services_of
+from manager.state.store import View
+
+
+def common_ports(ports: Iterable[PortConfig], other: ServiceSpec) -> list[tuple[PortConfig, PortConfig]]:
+    """Return those of `ports` that `other` publishes too, each with the port of `other`."""
+    held = PortHolders[PortConfig]()
+    for port in other.endpoint.ports if other.endpoint else ():
+        if port.published_port:
+            held.add(port.binding, port)
+    return [(port, same) for port in ports for same in held.of(port.binding)]
+
+
+def common_addresses(one: ServiceSpec, other: ServiceSpec) -> list[str]:
+    """Return the routes and the ports of the routing mesh that both specs have, like `shop.test/` and `port 80`."""
+    keys = {route.key for route in settings_of(other).routes}
+    found = [route.key for route in settings_of(one).routes if route.key in keys]
+    for port, same in common_ports(one.endpoint.ports if one.endpoint else (), other):
+        if PublishMode.HOST not in (port.publish_mode, same.publish_mode):
+            found.append(f"port {port.published_port}")
+    return found
+
+
+def rivals_of(view: View, service: Service) -> list[Service]:
+    """Return the services of the stack that share a route or port with this one, of which one side is passive."""
+    stack = service.spec.labels.get(STACK)
+    others = services_of(view, stack).values() if stack else ()
+    return [
+        other
+        for other in others
+        if other.is_passive != service.is_passive and common_addresses(service.spec, other.spec)
+    ]
+
+
+def active_ports(view: View, service: Service) -> list[PortConfig]:
+    """Return the service's allocated ports, without those that lead to another service."""
+    ports = list(service.endpoint.ports)
+    for rival in rivals_of(view, service) if service.is_passive else ():
+        taken = {port for port, _ in common_ports(ports, rival.spec)}
+        ports = [port for port in ports if port not in taken]
+    return ports
+
+
+def hands_over(view: View, service: Service, spec: ServiceSpec) -> bool:
+    """Return whether the active release of the stack of `spec` removes `service` last, so that both may have a port."""
+    release = active_release(view, spec.labels.get(STACK, ""))
+    members = release.services if release is not None else ()
+    return any(member.name == service.spec.name and member.is_removed_last for member in members)

@@ -1,0 +1,148 @@
+"""A switch is the canary update of a release: it has one step, which moves all clients to the new tasks at once.
+
+The old tasks run on without clients until the release has passed its watch, so a revert only switches back.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain, count, islice
+
+from core.clock import SECOND
+from core.ids import IdSource
+from core.model import CanaryStatus, FailureAction, Service, Task, TaskState, UpdateOrder, UpdateState, UpdateStatus
+from core.settings.labels import STACK
+from core.settings.service import settings_of
+from core.settings.updates import MAX_SWITCHED
+from manager.orchestrator.rollout import DEFAULT_MONITOR
+from manager.orchestrator.update_status import IN_PROGRESS, config_of, finish, is_unfinished
+from manager.queries.clients import is_switching
+from manager.queries.releases import active_release, is_past_watch
+from manager.queries.sidecars import is_sidecar, sidecars_of
+from manager.queries.tasks import is_live, is_running, is_wanted, replaces_tasks, replicas_of, want
+from manager.routing.canary_checks import obstacle, shared_change
+from manager.routing.canary_status import (
+    continue_rolling,
+    in_progress,
+    old_spec,
+    promote,
+    start_canaries,
+    stop_canaries,
+)
+from manager.routing.servers import is_healthy
+from manager.state.store import Transaction, View
+
+_ROOM_WAIT = 5 * SECOND
+"""How long (ns) a new task may lack a node before the update continues in batches."""
+_ALL = 100
+"""The share of the new tasks once they have the clients."""
+
+
+def begin_switch(tx: Transaction, before: Service, service: Service, now: int) -> None:
+    """Turn the update from `before` to the stored `service` into a switch, if the service allows one."""
+    if not _may_switch(tx, before, service):
+        return
+    old_version = before.canary.old_version if before.canary else before.spec_version
+    status = service.update_status or UpdateStatus(UpdateState.UPDATING, now, message=IN_PROGRESS)
+    canary = CanaryStatus(old_version, is_switch=True)
+    tx.change(service, canary=canary, previous_spec=old_spec(before), update_status=status)
+
+
+def advance_switch(tx: Transaction, service: Service, canaries: Sequence[Task], ids: IdSource, now: int) -> None:
+    """Take the next step of a switch in which no new task has failed. `canaries` are the wanted new tasks."""
+    stored = service.canary
+    assert stored is not None
+    needed = replicas_of(service)
+    if not 0 < needed <= MAX_SWITCHED:  # the service was scaled
+        promote(tx, service, f"the service has {needed} replicas now", now)
+        return
+    if needed > 1 and not stored.share and _lacks_room(canaries, now):
+        stop_canaries(tx, service)
+        continue_rolling(tx, service, "the nodes have no room for all new tasks, so they start in batches", now)
+        return
+    _keep_number(tx, service, canaries, ids, now)
+    status = _next_status(tx, service, stored, now)
+    if status != stored:
+        side = "new" if status.share else "old"
+        progress = in_progress(service, f"clients go to the {side} tasks", now)
+        tx.change(service, canary=status, update_status=progress)
+    elif status.step_started_at and now >= watch_end(tx, service) and not _is_held(tx, service):
+        _retire_old_tasks(tx, service, canaries, now)
+
+
+def watch_end(view: View, service: Service) -> int:
+    """Return the time (ns) at which the new tasks of a switch have all served for their monitor period."""
+    assert service.canary is not None
+    return service.canary.step_started_at + (config_of(view, service).monitor or DEFAULT_MONITOR)
+
+
+def _may_switch(view: View, before: Service, service: Service) -> bool:
+    spec = service.spec
+    settings = settings_of(spec)
+    if not settings.updates.switch or settings.canary is not None or service.canary is not None:
+        return False
+    if is_unfinished(before) and not is_switching(before):
+        return False  # the old tasks have several specs
+    if is_sidecar(service) or sidecars_of(view, spec.name) or obstacle(spec):
+        return False
+    config = config_of(view, service)
+    if config.order is not UpdateOrder.START_FIRST:
+        return False
+    if config.failure_action is FailureAction.CONTINUE or config.max_failure_ratio:
+        return False  # a switch ends at the first failure
+    old = old_spec(before)
+    if not replaces_tasks(old.task, spec.task) or shared_change(view, old, spec):
+        return False
+    has_old_tasks = any(is_live(task) and is_running(view, task) for task in view.tasks_of_service(service.id))
+    return has_old_tasks and 0 < replicas_of(service) <= MAX_SWITCHED
+
+
+def _lacks_room(canaries: Sequence[Task], now: int) -> bool:
+    unplaced = [task for task in canaries if task.status.state < TaskState.ASSIGNED and task.status.err]
+    return any(now >= (task.meta.created_at or now) + _ROOM_WAIT for task in unplaced)
+
+
+def _keep_number(tx: Transaction, service: Service, canaries: Sequence[Task], ids: IdSource, now: int) -> None:
+    """Start or remove new tasks until there is one for each replica. They take the slots of the old tasks first."""
+    needed = replicas_of(service)
+    for task in sorted(canaries, key=lambda task: task.slot)[needed:]:
+        want(tx, task, TaskState.REMOVE)
+    used = {task.slot for task in tx.tasks_of_service(service.id) if is_wanted(task)}
+    preferred = sorted(used - {task.slot for task in canaries})
+    further = (slot for slot in count(1) if slot not in used)
+    missing = max(0, needed - len(canaries))
+    start_canaries(tx, service, list(islice(chain(preferred, further), missing)), ids, now)
+
+
+def _next_status(view: View, service: Service, stored: CanaryStatus, now: int) -> CanaryStatus:
+    """Return the status that gives the clients to the new tasks once all are ready.
+
+    While some are missing, the clients stay where they are, unless only the other version has a healthy task.
+    """
+    healthy = [task for task in view.tasks_of_service(service.id) if is_healthy(view, task)]
+    new = sum(task.is_canary for task in healthy)
+    old = len(healthy) - new
+    if new >= replicas_of(service):
+        return replace(stored, share=_ALL, step_started_at=stored.step_started_at or now)
+    incomplete = replace(stored, step_started_at=0)
+    if new and not old:
+        return replace(incomplete, share=_ALL)
+    if old and not new:
+        return replace(incomplete, share=0)
+    return incomplete
+
+
+def _is_held(view: View, service: Service) -> bool:
+    """Return whether a release may still switch the service back."""
+    release = active_release(view, service.spec.labels.get(STACK, ""))
+    return release is not None and not is_past_watch(release)
+
+
+def _retire_old_tasks(tx: Transaction, service: Service, canaries: Sequence[Task], now: int) -> None:
+    slots = {task.slot for task in canaries}
+    for task in list(tx.tasks_of_service(service.id)):
+        if task.slot not in slots:
+            want(tx, task, TaskState.REMOVE)
+    promote(tx, service, "the old tasks stop", now)
+    promoted = tx.service(service.id)
+    assert promoted is not None
+    finish(tx, promoted, now)

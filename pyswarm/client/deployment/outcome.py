@@ -1,0 +1,89 @@
+"""Reports what the managers find about a stack after its release: problems, and the URLs that respond.
+
+A release judges only the services that it changes, and does not wait for certificates.
+"""
+
+import time
+from collections.abc import Mapping, Sequence
+
+from core.clock import SECOND
+from pyswarm.client.connection import Client
+from pyswarm.client.deployment.explanations import problem_lines, read_explanation
+from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.service_waiting import read_findings
+from pyswarm.client.deployment.waiting import conclude, not_up
+from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.progress.report import Line
+from pyswarm.client.progress.verification import Verification
+from pyswarm.client.retry import across_restarts
+from pyswarm.client.texts.findings import ERROR, NOTE
+from pyswarm.common import api
+
+_PERIOD = 0.4
+"""Seconds between two requests for the findings."""
+_OF_A_START = ("starting", "not-ready", "replicas", "update", "placement", "dependency")
+"""The kinds of findings with which a service is not up yet."""
+_OF_AN_OUTAGE = ("failures", "not-restarted", "placement", "no-servers", "not-listening")
+_Findings = Mapping[str, Sequence[api.Finding]]
+
+
+def report_outcome(client: Client, stack: str, names: Sequence[str], timeout: int | None, reporter: Reporter) -> None:
+    """Wait until the findings about the services are decided, and report them. Raise OperationFailed for errors.
+
+    `timeout` is in nanoseconds: 0 for no limit, and None for the default.
+    """
+    limit = DEFAULT_TIMEOUT if timeout is None else timeout
+    show = reporter.start_progress()
+    begin = time.monotonic()
+    advice = f"Check the stack with `pyswarm stack ps {stack}`."
+    while True:
+        found = across_restarts(lambda: _read(client, names), advice, reporter.warn)
+        pending = {name: [item for item in items if _is_pending(item)] for name, items in found.items()}
+        pending = {name: items for name, items in pending.items() if items}
+        failed = [name for name, items in found.items() if any(map(_is_failure, items))]
+        if failed:
+            raise OperationFailed(_failure(client, not_up(stack, None), failed, found))
+        if not pending:
+            break
+        if limit and time.monotonic() - begin > limit / SECOND:
+            raise OperationFailed(_failure(client, not_up(stack, limit), list(pending), found))
+        show([Line(name, _waiting_text(items[0])) for name, items in pending.items()])
+        time.sleep(_PERIOD)
+    conclude(stack, {name: Verification.of(items) for name, items in found.items()}, reporter)
+
+
+def errors_of(client: Client, names: Sequence[str]) -> list[str]:
+    """Return the first error of each service whose tasks do not serve."""
+    lines = []
+    for name, findings in _read(client, names).items():
+        errors = [item for item in findings if item["Severity"] == ERROR and item["Kind"] in _OF_AN_OUTAGE]
+        lines += [f"{name}: {item['Message']}" for item in errors[:1]]
+    return lines
+
+
+def _read(client: Client, names: Sequence[str]) -> _Findings:
+    return {name: read_findings(client, name) for name in names}
+
+
+def _is_pending(finding: api.Finding) -> bool:
+    return bool(finding.get("Undecided")) or (finding["Kind"] in _OF_A_START and finding["Severity"] != NOTE)
+
+
+def _is_failure(finding: api.Finding) -> bool:
+    """Return whether the finding is an error that the wait for a route will not resolve."""
+    return finding["Severity"] == ERROR and not (finding.get("Undecided") and finding["Kind"] != "failures")
+
+
+def _waiting_text(finding: api.Finding) -> str:
+    if "URL" in finding:
+        return f"waiting for {finding['URL']}: {finding['Message']}"
+    return "waiting for its tasks"
+
+
+def _failure(client: Client, heading: str, names: Sequence[str], found: _Findings) -> str:
+    lines = [heading]
+    for name in names:
+        explanation = unless_not_found(read_explanation, client, name)
+        lines.append(f"{name}: " + "\n".join(problem_lines(found[name], explanation)))
+    return "\n".join(lines)

@@ -1,0 +1,131 @@
+"""A release removes services last, and hands their routes and ports over."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import Mount, MountType, PortConfig, PublishMode, ResourceRequirements, Resources, ServiceSpec
+from core.settings.releases import Cause, State
+from manager.diagnosis import of_service
+from tests.support.memory.releases import migration, release_of
+from tests.unit.manager.control.releases.site import Site, app
+
+OLD = ["web:1"] * 2
+
+
+def front(name: str, image: str) -> ServiceSpec:
+    return app(name, image, 2, host="shop.test", port=8080)
+
+
+@pytest.fixture
+def site() -> Site:
+    site = Site()
+    site.deploy(front("web", "web:1"))
+    site.seen.clear()
+    return site
+
+
+def user_services(site: Site) -> set[str]:
+    return set(site.images()) - {"pyswarm-router"}
+
+
+def test_renamed_service_takes_route_and_port_at_once_when_it_is_ready(site: Site):
+    site.send(front("site", "slow:5"), prune=True)
+    site.run(3)
+    site.change_leader()
+    site.run(10)
+    assert site.running_images("web") == OLD
+    for name in ("web", "site"):
+        assert not any(item.is_problem for item in of_service(site.store, site.named(name), site.now))
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.seen == [(OLD, OLD), (["slow:5"] * 2,) * 2]
+    assert (user_services(site), site.named("site").is_passive) == ({"site"}, False)
+
+
+@pytest.mark.parametrize("image", ["fails:0", "fails:10"])
+def test_first_failure_of_a_renamed_service_reverts_to_the_same_tasks(site: Site, image: str):
+    old_tasks = site.serving("web")
+    release = site.deploy(front("site", image), prune=True)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.TASK_FAILED)
+    assert site.started.count(("site", image)) == 2
+    assert (site.serving("web"), site.seen[-1], user_services(site)) == (old_tasks, (OLD, OLD), {"web"})
+
+
+def test_existing_service_takes_the_port_of_a_removed_proxy():
+    site = Site()
+    site.deploy(front("proxy", "web:1"), app("app", "app:1"))
+    site.seen.clear()
+    assert site.deploy(app("app", "slow:3", host="shop.test", port=8080), prune=True).state == State.SUCCEEDED
+    assert site.seen == [(OLD, OLD), (["slow:3"],) * 2]
+
+
+def test_return_to_the_old_name_during_the_watch_serves_all_the_time(site: Site):
+    site.send(front("site", "web:2"), prune=True)
+    site.run(5)
+    assert site.deploy(front("web", "web:1"), prune=True).state == State.SUCCEEDED
+    assert site.seen == [(OLD, OLD), (["web:2"] * 2,) * 2, (OLD, OLD)]
+
+
+def test_interrupted_rename_is_reported_and_ends_with_the_removal_of_one_service(site: Site):
+    site.send(front("site", "web:2"), prune=True)
+    site.run(5)
+    site.remove_service(site.named("site").id)
+    site.run(1)
+    assert (release_of(site, 2).state, site.seen[-1]) == (State.SUPERSEDED, (OLD, OLD))
+    assert not site.named("web").is_passive
+
+
+def test_failed_migration_leaves_the_pruned_service_alone():
+    site = Site()
+    site.deploy(front("web", "web:1"), app("back", "back:1"))
+    back, tasks = site.named("back"), site.serving("back")
+    assert site.deploy(front("web", "web:1"), migration("fails:1"), prune=True).state == State.REVERTED
+    assert (site.named("back"), site.serving("back")) == (back, tasks)
+
+
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_service_that_comes_back_gets_its_former_address(by_hand: bool):
+    site = Site()
+    site.deploy(front("web", "web:1"), app("back", "back:1"))
+    addresses = site.named("back").endpoint.virtual_ips
+    if by_hand:
+        site.remove_service(site.named("back").id)
+    site.deploy(front("web", "web:2"), prune=True)
+    site.change_leader()
+    site.deploy(is_rollback=True, rollback_to=1)
+    assert site.named("back").endpoint.virtual_ips == addresses
+
+
+def with_folder(spec: ServiceSpec) -> ServiceSpec:
+    container = replace(spec.task.container, mounts=(Mount(MountType.BIND, "/srv/data", "/data"),))
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+def with_host_port(spec: ServiceSpec) -> ServiceSpec:
+    port = PortConfig(target_port=8000, published_port=5432, publish_mode=PublishMode.HOST)
+    return replace(spec, endpoint=replace(spec.endpoint, ports=(port,)))
+
+
+def with_both_nodes(spec: ServiceSpec) -> ServiceSpec:
+    resources = ResourceRequirements(None, Resources(3 * 10**9))
+    return replace(spec, replicas=2, task=replace(spec.task, resources=resources))
+
+
+@pytest.mark.parametrize(
+    ("needs", "resource"),
+    [
+        (with_folder, "its folder /srv/data"),
+        (with_host_port, "its port 5432 on the host"),
+        (with_both_nodes, "its reserved resources"),
+    ],
+)
+def test_service_that_is_in_the_way_is_removed_first_and_stops_before_its_successor_starts(needs, resource: str):
+    site = Site()
+    site.send(needs(app("db", "db:1")))
+    site.run(10)
+    release = site.send(needs(app("postgres", "db:2")), prune=True).release
+    assert [item.conflict for item in release.services] == [f"postgres needs {resource}", ""]
+    site.wait(5)
+    assert user_services(site) == set()
+    site.run(3)
+    assert user_services(site) == {"postgres"}

@@ -1,0 +1,302 @@
+"""A release under the policy `safe` keeps the old version until the new one has proved itself."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition
+from core.model import NodeState, ResourceRequirements, Resources, TaskState, UpdateConfig, UpdateState
+from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
+from core.settings import ready, updates
+from core.settings.releases import ACTIVE, Cause, Revert, State
+from manager.control.releases.error_watch import excess_of_errors
+from manager.control.releases.steps import cancel_release
+from manager.diagnosis import Code, of_service
+from manager.queries.clients import drain_timeout_of
+from tests.support.memory.releases import migration, release_of, server
+from tests.unit.manager.control.releases.site import Site, app
+
+OLD, NEW = ["web:1"] * 3, ["web:2"] * 3
+
+
+def web(image: str, replicas: int = 3, **fields):
+    return app("web", image, replicas, host="shop.test", port=8080, **fields)
+
+
+@pytest.fixture
+def site() -> Site:
+    site = Site()
+    assert site.deploy(web("web:1")).state == State.SUCCEEDED
+    site.seen.clear()
+    return site
+
+
+def versions_seen(site: Site) -> list[list[str]]:
+    """Return what clients have got in turn. The route and the port must always agree."""
+    assert all(of_route == of_port for of_route, of_port in site.seen)
+    return [of_route for of_route, _ in site.seen]
+
+
+def test_routes_ports_and_the_name_switch_together_and_old_tasks_stay_for_the_watch(site: Site):
+    site.send(web("slow:3"))
+    site.run(2)
+    assert (site.of_name("web"), site.running_images("web")) == (OLD, OLD)
+    site.run(18)
+    assert (site.of_name("web"), site.running_images("web")) == (["slow:3"] * 3, ["slow:3"] * 3 + OLD)
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.running_images("web") == ["slow:3"] * 3
+    assert versions_seen(site) == [OLD, ["slow:3"] * 3]
+    assert site.named("web").update_status.state is UpdateState.COMPLETED
+
+
+def test_crash_in_the_watch_switches_back_to_the_same_tasks(site: Site):
+    old_tasks = site.serving("web")
+    release = site.deploy(web("fails:10"))
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.TASK_FAILED)
+    assert versions_seen(site) == [OLD, ["fails:10"] * 3, ["fails:10"] * 2, OLD]
+    site.run(2)
+    assert site.serving("web") == old_tasks
+
+
+def test_rollback_is_a_switch_too(site: Site):
+    site.deploy(web("web:2"))
+    assert site.deploy(is_rollback=True).state == State.SUCCEEDED
+    assert versions_seen(site) == [OLD, NEW, OLD]
+    assert site.named("web").update_status.state is UpdateState.ROLLBACK_COMPLETED
+
+
+@pytest.mark.parametrize("replicas", [1, 5])
+def test_old_tasks_keep_their_number_until_the_new_number_has_passed(site: Site, replicas: int):
+    assert site.deploy(web("web:2", replicas)).state == State.SUCCEEDED
+    assert versions_seen(site) == [OLD, ["web:2"] * replicas]
+    assert site.running_images("web") == ["web:2"] * replicas
+    assert site.started.count(("web", "web:1")) == 3
+
+
+@pytest.mark.parametrize("replicas", [0, 1, 5])
+def test_scaling_during_the_watch_is_kept(site: Site, replicas: int):
+    site.send(web("web:2"))
+    site.run(5)
+    service = site.named("web")
+    site.update(service.id, replace(service.spec, replicas=replicas))
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.running_images("web") == ["web:2"] * replicas
+
+
+def test_three_dependent_services_take_one_watch_and_revert_together():
+    def stack(version: int, last: str):
+        return app("a", f"a:{version}"), app("b", f"b:{version}", needs="a"), app("c", last, needs="b")
+
+    site = Site()
+    site.deploy(*stack(1, "c:1"))
+    begin = site.now
+    assert site.deploy(*stack(2, "c:2")).state == State.SUCCEEDED
+    assert site.now - begin < 30 * SECOND
+    tasks = [site.serving(name) for name in "abc"]
+    site.send(*stack(3, "slow:60"))
+    site.run(50)
+    assert site.running_images("a") == ["a:2", "a:3"]  # its own monitor period is over
+    site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    assert site.finish(3).state == State.REVERTED
+    site.run(2)
+    assert [site.serving(name) for name in "abc"] == tasks
+
+
+def test_listening_service_without_a_named_port_overlaps_only_in_a_release():
+    def back(image: str):
+        return app("back", image, labels={ready.LABEL: ""}, update=UpdateConfig(monitor=20 * SECOND))
+
+    site = Site()
+    site.deploy(back("back:1"))
+    site.send(back("slow:5"))
+    site.run(3)
+    (new,) = (task for task in site.live(site.named("back").id) if task.is_canary)
+    assert (site.of_name("back"), new.peers.ports, new.peers.keeps_running) == (["back:1"], (8000,), True)
+    site.finish(2)
+    site.update(site.named("back").id, back("slow:6"))
+    site.run(3)
+    assert site.of_name("back") == []
+
+
+def test_service_that_does_not_listen_stays_stop_first():
+    def worker(image: str):
+        return app("worker", image, labels={ready.LABEL: ""}, update=UpdateConfig(monitor=20 * SECOND))
+
+    site = Site()
+    site.deploy(worker("deaf:1"))
+    site.send(worker("deaf:2"))
+    for _ in range(10):
+        site.run(1)
+        assert len(site.running_images("worker")) <= 1
+
+
+@pytest.mark.parametrize(
+    ("spec", "options"),
+    [
+        (web("web:2", labels={updates.SWITCH: "false"}), {}),
+        (web("web:2"), {"revert": Revert.NEVER}),
+        (web("web:2"), {"keep_paused": ("web",)}),
+        (web("web:2"), {"is_ordered": False}),
+        (web("web:2", updates.MAX_SWITCHED + 1), {}),
+    ],
+)
+def test_other_updates_go_in_batches(site: Site, spec, options):
+    site.send(spec, **options)
+    assert site.named("web").canary is None
+    assert site.finish(2).state == State.SUCCEEDED
+
+
+def test_update_continues_in_batches_without_room_for_all():
+    def large(image: str):
+        spec = web(image)
+        return replace(spec, task=replace(spec.task, resources=ResourceRequirements(None, Resources(2 * 10**9))))
+
+    site = Site()
+    site.deploy(large("web:1"))
+    site.seen.clear()
+    assert site.deploy(large("web:2")).state == State.SUCCEEDED
+    assert min(map(len, versions_seen(site))) == 3
+    assert site.running_images("web") == NEW
+
+
+def test_second_deployment_keeps_the_proved_version_as_its_old_one(site: Site):
+    old_tasks = site.serving("web")
+    site.send(web("web:2"))
+    site.run(5)
+    assert site.deploy(web("fails:5")).state == State.REVERTED
+    assert versions_seen(site) == [OLD, NEW, OLD, ["fails:5"] * 3, ["fails:5"] * 2, OLD]
+    site.run(2)
+    assert (site.serving("web"), site.images()["web"]) == (old_tasks, "web:1")
+
+
+def test_clients_return_to_the_old_task_while_the_new_one_is_lost():
+    site = Site()
+    site.deploy(web("web:1", 1))
+    site.send(web("slow:3", 1))
+    site.run(8)
+    old, new = site.live(site.named("web").id)
+    assert old.node_id != new.node_id
+    site.seen.clear()
+    site.set_state(new.node_id, NodeState.DOWN)
+    assert versions_seen(site) == [[], ["web:1"], ["slow:3"]]
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.of_port() == ["slow:3"]
+
+
+def test_release_past_its_watch_cannot_be_cancelled_and_counts_as_a_success(site: Site):
+    site.send(web("web:2"))
+    site.run(2)
+    site.wait(30)
+    stopping = [task for task in site.running(site.named("web").id) if task.desired_state is TaskState.SHUTDOWN]
+    assert [drain_timeout_of(site.store, task) for task in stopping] == [30 * SECOND] * 3
+    assert release_of(site, 2).state == State.RUNNING
+    with pytest.raises(FailedPrecondition, match="has passed its watch"):
+        site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    third = site.deploy(web("fails:1"))
+    assert (release_of(site, 2).state, third.previous, site.images()["web"]) == (State.SUCCEEDED, 2, "web:2")
+
+
+def test_stop_does_not_wait_for_requests_while_the_next_task_waits_for_it(site: Site):
+    site.update(site.named("web").id, web("web:2", update=UpdateConfig()))
+    (stopping,) = (task for task in site.tasks(site.named("web").id) if task.desired_state is TaskState.SHUTDOWN)
+    assert drain_timeout_of(site.store, stopping) == 0
+
+
+# Errors
+
+
+def serve(site: Site, number: int, name: str, errors: int) -> int:
+    """Send four requests a second until the release has failed or ended. Return their number."""
+    count = 0
+    while release_of(site, number).state == State.RUNNING:
+        site.request(name, 4, errors)
+        count += 4
+    return count
+
+
+def test_version_that_gives_only_errors_is_reverted_within_30_requests(site: Site):
+    site.request("web", 200)
+    site.send(web("web:2"))
+    site.run(1)
+    assert serve(site, 2, "web", errors=4) <= 30
+    release = site.finish(2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.ERRORS)
+    assert "and 0 of 200 before" in release.cause.message
+    assert versions_seen(site) == [OLD, NEW, OLD]
+
+
+def test_errors_of_an_unchanged_proxy_revert_its_backend():
+    site = Site()
+    site.deploy(web("proxy", needs="back"), app("back", "back:1"))
+    site.request("web", 200)
+    site.send(web("proxy", needs="back"), app("back", "back:2"))
+    serve(site, 2, "web", errors=2)
+    assert (site.finish(2).state, site.of_name("back")) == (State.REVERTED, ["back:1"])
+
+
+def test_errors_from_before_or_during_a_migration_revert_nothing(site: Site):
+    site.request("web", 200)
+    site.send(migration("m:30"), web("web:2", after="migrate"))
+    while site.of_route() == OLD:
+        site.request("web", 4, errors=4)
+    serve(site, 2, "web", errors=0)
+    assert site.finish(2).state == State.SUCCEEDED
+    recent, latest = RouteCounts(240, server_errors=40), RouteCounts(40, server_errors=40)
+    site.routing = RoutingStatus((RouteStatus(site.named("web").id, "shop.test/", recent, latest=latest),))
+    site.send(web("web:3"), prune=True)
+    serve(site, 3, "web", errors=4)
+    assert site.finish(3).state == State.SUCCEEDED
+
+
+def test_new_leader_watches_the_errors_again_with_the_stored_counts(site: Site):
+    site.request("web", 200)
+    site.send(web("web:2"))
+    site.run(19)
+    site.change_leader()
+    site.run(10)
+    assert release_of(site, 2).state in ACTIVE
+    serve(site, 2, "web", errors=4)
+    assert "and 0 of 200 before" in site.finish(2).cause.message
+
+
+@pytest.mark.parametrize("rate", [1, 5, 20, 200])
+def test_100_good_releases_of_a_site_with_2_percent_errors_are_not_reverted(site: Site, rate: int):
+    rng = Random(rate)
+
+    def second() -> RouteCounts:
+        return RouteCounts(rate, server_errors=sum(rng.random() < 0.02 for _ in range(rate)))
+
+    for _ in range(100):
+        before = sum((second() for _ in range(60)), RouteCounts())
+        watch = replace(release_of(site, 1).watch, requests_before=before.requests, errors_before=before.server_errors)
+        counts = RouteCounts()
+        for _ in range(20):
+            counts += second()
+            assert excess_of_errors(counts, watch) == ""
+
+
+# Ports that never open, and problems after the watch
+
+
+def test_release_fails_if_no_published_port_opens():
+    site = Site()
+    release = site.deploy(app("web", "deaf:1", port=8080))
+    assert (release.state, release.cause.code) == (State.FAILED, Cause.NOT_READY)
+    assert "does not listen on port 8000" in release.cause.message
+
+
+def test_exposed_port_that_was_never_open_blocks_nothing():
+    site = Site()
+    assert [site.deploy(app("web", f"deaf:{number}")).state for number in (1, 2)] == [State.SUCCEEDED] * 2
+
+
+def test_crashes_after_the_watch_name_the_release_and_the_way_back(site: Site):
+    assert site.deploy(web("fails:40"), server("other", "other")).state == State.SUCCEEDED
+    site.run(80)
+    (finding,) = (item for item in of_service(site.store, site.named("web"), site.now) if item.code is Code.FAILURES)
+    assert finding.is_problem
+    assert finding.message.startswith("since release 2: ")
+    assert finding.command == "pyswarm stack rollback shop"
+    assert site.images()["web"] == "fails:40"

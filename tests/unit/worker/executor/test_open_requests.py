@@ -1,0 +1,77 @@
+"""Which connections hold up a task's stop signal. The connections are real ones on the loopback interface."""
+
+import socket
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import pytest
+
+from core.linux import tcp_connections
+from core.linux.tcp_connections import Connection
+from tests.support.waiting import wait_for
+from worker.executor.open_requests import QUIET_TIME, has_open_request
+
+LATER = 2 * QUIET_TIME
+
+
+@dataclass
+class Pair:
+    client: socket.socket
+    server: socket.socket
+
+    def read(self) -> Connection:
+        """Return the server's side, once it has no data in its queues and a clock tick has passed."""
+
+        def settled() -> list[Connection]:
+            with tcp_connections.open_socket() as sock:
+                found = tcp_connections.incoming_connections(sock)
+            own = [item for item in found if item.port == self.server.getsockname()[1]]
+            return [item for item in own if not item.has_queued_data and min(item.since_sent, item.since_received)]
+
+        (connection,) = wait_for("the connection is quiet", settled)
+        return connection
+
+    def is_open_later(self) -> bool:
+        """Return whether the connection would hold up a stop that begins after a long silence."""
+        now = self.read()
+        later = now._replace(since_sent=now.since_sent + LATER, since_received=now.since_received + LATER)
+        return has_open_request(later, waited=0)
+
+    def request(self) -> None:
+        self.client.sendall(b"request")
+        self.server.recv(100)
+
+    def respond(self) -> None:
+        self.server.sendall(b"response")
+        self.client.recv(100)
+
+
+@pytest.fixture
+def pair() -> Iterator[Pair]:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()) as client,
+        listener.accept()[0] as server,
+    ):
+        yield Pair(client, server)
+
+
+def test_request_is_open_until_its_response_also_on_a_kept_connection(pair: Pair):
+    assert not pair.is_open_later()
+    for _ in range(2):
+        pair.request()
+        assert pair.is_open_later()
+        pair.respond()
+        assert not pair.is_open_later()
+
+
+def test_first_request_is_open_although_it_has_come_in_the_same_clock_tick_as_its_connection():
+    connection = Connection(80, LATER, LATER, has_sent=False, has_received=True, has_queued_data=False)
+    assert has_open_request(connection, waited=0)
+
+
+def test_response_that_still_flows_is_open_but_a_pool_is_idle_between_two_requests():
+    download = Connection(80, 1, LATER, has_sent=True, has_received=True, has_queued_data=False)
+    assert has_open_request(download, waited=3)
+    assert has_open_request(download._replace(since_sent=LATER, has_queued_data=True), waited=3)
+    assert not has_open_request(download._replace(since_received=2), waited=3)

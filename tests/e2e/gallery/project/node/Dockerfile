@@ -1,0 +1,6 @@
+FROM servers
+ENV NPM_CONFIG_UPDATE_NOTIFIER=false
+WORKDIR /app
+COPY . .
+EXPOSE 3000
+CMD ["npm", "start"]

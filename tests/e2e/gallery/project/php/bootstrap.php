@@ -1,0 +1,2 @@
+<?php
+$version = file_get_contents("version");

@@ -1,0 +1,1 @@
+exec php-fpm --fpm-config fpm.conf

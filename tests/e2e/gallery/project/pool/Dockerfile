@@ -1,0 +1,5 @@
+FROM servers
+WORKDIR /app
+COPY . .
+EXPOSE 3000
+CMD ["node", "server.js"]

@@ -36,7 +36,7 @@ def excess_of_errors(counts: RouteCounts, before: ReleaseWatch) -> str:
     errors = counts.server_errors
     if errors < _FEWEST_ERRORS:
         return ""
-    message = f"{errors} of {counts.requests} requests to the stack's routes have failed with the new version"
+    message = f"{errors} of {counts.requests} requests to the stack's routes got a 5xx status with the new version"
     if not before.requests_before:
         return message if counts.mostly_fail else ""
     if errors / counts.requests - before.errors_before / before.requests_before < _LEAST_RISE:

@@ -88,3 +88,73 @@ async def test_new_mount_of_another_stack_s_volume_is_refused_unless_it_is_exter
     for policy in ("swarm", "safe"):
         warned = await stack("deploy", text % "", "staging", policy)
         assert (warned.exit, f"WARNING: {problem}" in warned.stderr) == (0, True)
+
+
+async def report_open_port(cluster: MemoryCluster, name: str) -> None:
+    (task,) = (task for task in cluster.tasks.values() if task.service_name == name)
+    status = replace(task.status, readiness=Readiness(open_ports=(9000,)))
+    await cluster.write(lambda tx: tx.update(replace(task, status=status)))
+
+
+async def test_listening_service_that_another_depends_on_has_no_outage(stack, cluster: MemoryCluster):
+    text = "services: {api: {image: 'api:%s'}, proxy: {image: nginx, depends_on: [api]}}"
+    await stack("deploy", text % 1)
+    await report_open_port(cluster, "shop_api")
+    assert outages(await stack("plan", text % 2)) == []
+    assert (await stack("plan", text % 1)).exit == 0
+
+
+async def test_announcement_has_all_lines_that_avoid_the_outage(stack, cluster: MemoryCluster):
+    text = "services: {php: {image: 'php:%s', volumes: [assets:/a, uploads:/u]%s}}\nvolumes: {assets: %s, uploads: %s}"
+    await stack("deploy", text % (1, "", {}, {}))
+    await report_open_port(cluster, "shop_php")
+    heading, *advice = outages(await stack("plan", text % (2, "", {}, {})))
+    assert heading == "! shop_php is down while it restarts. To avoid this, change each of these:"
+    assert [
+        part in line for part, line in zip(("shop_assets", "shop_uploads", "expose: [9000]"), advice, strict=True)
+    ] == [True] * 3
+    shared = "{labels: {pyswarm.volume.sharing: all}}"
+    assert outages(await stack("plan", text % (2, ", expose: [9000]", shared, shared))) == []
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "announcement"),
+    [
+        (
+            "web: {image: web, x-routes: [{host: shop.test, port: 80}]}",
+            "web: {image: web}, proxy: {image: nginx, x-routes: [{host: shop.test, port: 80}]}",
+            "! shop.test is down until shop_proxy is ready",
+        ),
+        (
+            "web: {image: web, ports: ['8080:80']}",
+            "web: {image: web}, proxy: {image: nginx, ports: ['8080:80']}",
+            "! port 8080 is down until shop_proxy is ready",
+        ),
+        (
+            "api: {image: api, expose: [80]}, web: {image: web}",
+            "api: {image: api, expose: [80], networks: [back]}, web: {image: web, networks: [back]}",
+            "! shop_web cannot reach shop_api until both have restarted",
+        ),
+        (
+            "web: {image: 'web:1', ports: ['8080:80'], deploy: {labels: {pyswarm.ready: 'off'}}}",
+            "web: {image: 'web:2', ports: ['8080:80'], deploy: {labels: {pyswarm.ready: 'off'}}}",
+            "! shop_web is down while it restarts: its readiness is not checked",
+        ),
+    ],
+)
+async def test_other_outages_are_announced(stack, old: str, new: str, announcement: str):
+    text = "services: {%s}\nnetworks: {back: {}}"
+    assert (await stack("deploy", text % old)).exit == 0
+    for command in ("plan", "deploy"):
+        (line,) = outages(await stack(command, text % new))
+        assert line.startswith(announcement)
+
+
+async def test_plan_says_which_service_cannot_be_pruned_last(pyswarm: PyswarmCli, stack):
+    text = "services: {%s: {image: postgres, volumes: [data:/data]}, %s: {image: web}}\nvolumes: {data: {}}"
+    await stack("deploy", text % ("db", "web"))
+    flags = ("--resolve-image=never", "--prune", "-c-")
+    planned = await pyswarm.run("stack", "plan", *flags, "shop", stdin=text % ("postgres", "site"))
+    assert outages(planned) == [
+        "! shop_db is removed before the other services change, because shop_postgres needs its volume shop_data"
+    ]

@@ -8,8 +8,7 @@ import pytest
 
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.images import build_images, load_images
-from tests.support.lab.shop import SERVE, Shop, safe_cluster, script, steady_requests, web
-from tests.support.waiting import wait_for
+from tests.support.lab.shop import SERVE, Shop, cgi, safe_cluster, script, steady_requests, web
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 SLOW = f"sleep 8; {SERVE}"
@@ -38,21 +37,6 @@ def on(node: str, replicas: int = 1) -> dict[str, Any]:
     return {"replicas": replicas, "placement": {"constraints": [f"node.hostname=={node}"]}}
 
 
-def cgi(commands: str) -> str:
-    """Return the script of a server that runs `commands` for each request."""
-    file = "/www/cgi-bin/index.cgi"
-    write = f"mkdir -p /www/cgi-bin; printf '#!/bin/sh\\n%s' '{commands}' > {file}; chmod +x {file}"
-    return f"{write}; exec httpd -f -p 80 -h /www"
-
-
-def wait_until_open(shop: Shop, service: str) -> None:
-    """Wait until the agent has reported the port of a first task, which did not wait for it."""
-    wait_for(
-        f"{service} listens",
-        lambda: any(task["Status"]["Readiness"].get("OpenPorts") for task in shop.cluster.running(f"shop_{service}")),
-    )
-
-
 def test_gunicorn_that_loads_for_20_seconds_fails_no_request(shop: Shop) -> None:
     build_images(base := str(Path(__file__).with_name("django")))
     load_images(shop.cluster, {"m1": [base]})
@@ -74,7 +58,7 @@ def test_gunicorn_that_loads_for_20_seconds_fails_no_request(shop: Shop) -> None
 
 def test_slow_server_with_a_published_port_fails_no_request_in_updates_and_a_scale_up(shop: Shop) -> None:
     shop.deploy({"web": web("1", SLOW, ports=["8080:80"])})
-    wait_until_open(shop, "web")
+    shop.wait_until_open("web")
     with steady_requests(shop.cluster.host("m1").address, 8080, host="") as requests:
         for version, deploy in (("2", on("m1")), ("3", on("w1")), ("3", on("w1", 3))):
             shop.deploy({"web": web(version, SLOW, ports=["8080:80"], deploy=deploy)})
@@ -86,9 +70,9 @@ def test_advice_to_expose_a_port_behind_a_proxy_ends_its_outages(shop: Shop) -> 
     proxy = web(
         "proxy", cgi('body=$(wget -qO- http://app/) && echo Status: 200 OK || echo Status: 502 X; echo; echo "$body"')
     )
-    shop.deploy({"web": proxy | {"depends_on": ["app"]}, "app": script(SERVE, environment={"VERSION": "1"})})
-    wait_until_open(shop, "app")
-    services = {"web": proxy | {"depends_on": ["app"]}, "app": script(SLOW, environment={"VERSION": "2"})}
+    shop.deploy({"web": proxy, "app": script(SERVE, environment={"VERSION": "1"})})
+    shop.wait_until_open("app")
+    services = {"web": proxy, "app": script(SLOW, environment={"VERSION": "2"})}
     shop.write(services)
     assert "add `expose: [80]`" in shop.run("plan", "--resolve-image=never", "shop", exit_code=2)
     services["app"]["expose"] = [80]
@@ -103,8 +87,8 @@ def test_unused_ports_and_peers_that_need_each_other_block_no_deployment(shop: S
         keys = {"environment": {"VERSION": version}, "deploy": QUICK_END}
         services = {
             "udp": script("exec sleep 3600", ports=["5353:53/udp"], **keys),
-            "unused": script("exec sleep 3600", ports=["8081:80"], **keys),
-            "late": script(f"sleep 900; {SERVE}", ports=["8082:80"], **keys),
+            "unused": script("exec sleep 3600", expose=[80], **keys),
+            "partly": script(SERVE, ports=["8081:80", "8082:9229"], **keys),
             "one": script(f"until nslookup -type=a two.; do sleep 1; done; {SERVE}", ports=["8083:80"], **keys),
             "two": script(f"until nslookup -type=a one.; do sleep 1; done; {SERVE}", ports=["8084:80"], **keys),
         }
@@ -112,8 +96,8 @@ def test_unused_ports_and_peers_that_need_each_other_block_no_deployment(shop: S
         for name in services:
             (task,) = shop.cluster.running(f"shop_{name}")
             assert task["Spec"]["ContainerSpec"]["Env"] == [f"VERSION={version}"]
-        wait_until_open(shop, "one")
-        wait_until_open(shop, "two")
+        shop.wait_until_open("one")
+        shop.wait_until_open("two")
 
 
 def test_server_error_is_ready_only_while_the_old_task_responds_with_one(shop: Shop) -> None:

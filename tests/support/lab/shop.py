@@ -43,13 +43,13 @@ class Requests:
     def run(self) -> None:
         while not self.stopped.wait(_PAUSE):
             try:
-                self.last = self._get()
+                self.last = self.get()
                 self.bodies[self.last] += 1
             except (OSError, HTTPException) as error:
                 self.last = ""
                 self.failures.append(repr(error))
 
-    def _get(self) -> str:
+    def get(self) -> str:
         connection = HTTPConnection(self._host or self._address)
         try:
             connection.sock = socket.create_connection((self._address, self._port), 30)
@@ -81,6 +81,13 @@ def script(text: str, **keys: Any) -> dict[str, Any]:
     """Return a service of a compose file that runs a shell script. It has no health check."""
     command = ["sh", "-c", text.replace("$", "$$")]
     return {"image": "busybox", "command": command, "stop_grace_period": "1s", **keys}
+
+
+def cgi(commands: str) -> str:
+    """Return the script of a server that runs `commands` for each request to `/`, and to `/cgi-bin/index.cgi`."""
+    file = "/www/cgi-bin/index.cgi"
+    write = f"mkdir -p /www/cgi-bin; printf '#!/bin/sh\\n%s' '{commands}' > {file}; chmod +x {file}"
+    return f"{write}; exec httpd -f -p 80 -h /www"
 
 
 def web(version: str, text: str = SERVE, **keys: Any) -> dict[str, Any]:
@@ -124,6 +131,15 @@ class Shop:
     def running(self, service: str = "web") -> set[str]:
         """Return the ids of the service's running tasks."""
         return {task["ID"] for task in self.cluster.running(f"shop_{service}")}
+
+    def wait_until_open(self, service: str) -> None:
+        """Wait until the agent has reported the port of a first task, which did not wait for it."""
+
+        def listens() -> bool:
+            tasks = self.cluster.running(f"shop_{service}")
+            return any(task["Status"]["Readiness"].get("OpenPorts") for task in tasks)
+
+        wait_for(f"{service} listens", listens)
 
     def releases(self) -> list[Any]:
         found: list[Any] = self.cluster.api("m1").get("/pyswarm/stacks/shop/releases")

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from core.clock import SECOND
-from core.settings import ready
+from core.settings import ready, updates
 from core.settings.volumes import SHARING
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
@@ -103,3 +103,22 @@ def test_volume_of_a_sidecar_keeps_its_main_service_stop_first(tmp_path: Path):
     )
     specs = specs_of(text, tmp_path)
     assert (orders(specs["s_a"]), "UpdateConfig" in specs["s_b"]) == ([None, None], False)
+
+
+@pytest.mark.parametrize(
+    ("keys", "switches", "drains"),
+    [
+        ("expose: [80]", True, True),
+        ("expose: [80], deploy: {update_config: {parallelism: 1, delay: 10s}}", True, True),
+        ("expose: [80], deploy: {replicas: 3, update_config: {monitor: 1m}}", True, True),
+        ("expose: [80], deploy: {replicas: 3, update_config: {parallelism: 3}}", True, True),
+        ("expose: [80], deploy: {replicas: 3, update_config: {parallelism: 2}}", False, True),
+        ("expose: [80], deploy: {replicas: 3, update_config: {delay: 10s}}", False, True),
+        ("expose: [80], deploy: {update_config: {order: stop-first}}", False, False),
+        ("expose: [80], volumes: [/srv:/srv]", False, False),
+        ("deploy: {update_config: {order: start-first}}", False, False),
+    ],
+)
+def test_file_decides_whether_a_service_switches(tmp_path: Path, keys: str, switches: bool, drains: bool):
+    labels = specs_of(f"services: {{a: {{image: a, {keys}}}}}", tmp_path)["s_a"]["Labels"]
+    assert (updates.SWITCH in labels, updates.DRAIN_TIMEOUT in labels) == (switches, drains)

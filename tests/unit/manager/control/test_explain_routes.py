@@ -57,14 +57,23 @@ async def test_working_route_answers(world: RouteWorld) -> None:
 
 
 @pytest.mark.parametrize(
-    ("requests", "errors", "seconds", "is_named"),
-    [(6, 6, 70, True), (7, 6, 70, False), (2, 2, 70, False), (6, 6, 30, False)],
+    ("requests", "errors", "latest_errors", "seconds", "is_named"),
+    [
+        (6, 6, 2, 20, True),
+        (9, 6, 2, 20, True),
+        (12, 6, 2, 20, False),
+        (2, 2, 2, 20, False),
+        (6, 6, 2, 10, False),
+        (9, 6, 0, 20, False),
+    ],
 )
-async def test_route_is_named_if_all_requests_since_its_last_change_fail(world, requests, errors, seconds, is_named):
-    routing = RoutingStatus((RouteStatus("web", SHOP.key, RouteCounts(requests, server_errors=errors)),))
+async def test_route_is_named_while_most_requests_fail(world, requests, errors, latest_errors, seconds, is_named):
+    recent, latest = RouteCounts(requests, server_errors=errors), RouteCounts(2, server_errors=latest_errors)
+    routing = RoutingStatus((RouteStatus("web", SHOP.key, recent, latest=latest),))
     check = RouteCheck(world.store, routing, world.clock.now() + seconds * SECOND)
     first = check.of_service(world.store.service("web"))[0]
-    assert (first.code is Code.FAILING_REQUESTS, "`protocol: https`" in first.advice) == (is_named, is_named)
+    assert (first.code is Code.FAILING_REQUESTS) == is_named
+    assert ("`protocol: https`" in first.advice) == (is_named and errors == requests)
 
 
 async def test_route_does_not_answer_before_the_routers_have_confirmed_it(world: RouteWorld) -> None:

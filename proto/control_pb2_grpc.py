@@ -174,7 +174,7 @@ class ControlStub(object):
         self.AddImage = channel.unary_unary(
                 '/pyswarm.v1.Control/AddImage',
                 request_serializer=proto_dot_control__pb2.AddImageRequest.SerializeToString,
-                response_deserializer=proto_dot_control__pb2.ObjectId.FromString,
+                response_deserializer=proto_dot_model__pb2.AddedImage.FromString,
                 _registered_method=True)
         self.TagImage = channel.unary_unary(
                 '/pyswarm.v1.Control/TagImage',
@@ -591,7 +591,7 @@ def add_ControlServicer_to_server(servicer, server):
             'AddImage': grpc.unary_unary_rpc_method_handler(
                     servicer.AddImage,
                     request_deserializer=proto_dot_control__pb2.AddImageRequest.FromString,
-                    response_serializer=proto_dot_control__pb2.ObjectId.SerializeToString,
+                    response_serializer=proto_dot_model__pb2.AddedImage.SerializeToString,
             ),
             'TagImage': grpc.unary_unary_rpc_method_handler(
                     servicer.TagImage,
@@ -1394,7 +1394,7 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/AddImage',
             proto_dot_control__pb2.AddImageRequest.SerializeToString,
-            proto_dot_control__pb2.ObjectId.FromString,
+            proto_dot_model__pb2.AddedImage.FromString,
             options,
             channel_credentials,
             insecure,

@@ -64,7 +64,7 @@ class ControlStub:
     ChangeTokens: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeTokensRequest, _control_pb2.Empty]
     CommandVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]
     RequestRun: _grpc.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]
-    AddImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]
+    AddImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _model_pb2.AddedImage]
     TagImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]
     RemoveImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
     PruneImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]
@@ -107,7 +107,7 @@ class ControlAsyncStub(ControlStub):
     ChangeTokens: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeTokensRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CommandVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     RequestRun: _aio.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    AddImage: _aio.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
+    AddImage: _aio.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _model_pb2.AddedImage]  # type: ignore[assignment]
     TagImage: _aio.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]  # type: ignore[assignment]
     RemoveImage: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
     PruneImages: _aio.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]  # type: ignore[assignment]
@@ -315,7 +315,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         self,
         request: _control_pb2.AddImageRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]: ...
+    ) -> _typing.Union[_model_pb2.AddedImage, _abc.Awaitable[_model_pb2.AddedImage]]: ...
 
     @_abc_1.abstractmethod
     def TagImage(

@@ -26,6 +26,7 @@ from core.model.cron import CronResult, CronRun, CronStatus, DroppedTimes
 from core.model.dns import DNSClient, DNSService, DNSZone
 from core.model.explanation import Explanation, NodeVerdict, Objection
 from core.model.images import (
+    AddedImage,
     Blob,
     CachedImage,
     Image,
@@ -181,6 +182,7 @@ from core.model.volumes import (
 __all__ = [
     "AcmeAccount",
     "AcmeSettings",
+    "AddedImage",
     "Alert",
     "AttachedContainer",
     "AutoscaleStep",

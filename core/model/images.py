@@ -68,6 +68,15 @@ class Image:
     """Signs the tickets with which nodes fetch the blobs."""
 
 
+@dataclass(frozen=True, slots=True)
+class AddedImage:
+    """The response to the start of a push."""
+
+    id: str = ""
+    warnings: tuple[str, ...] = ()
+    """What was deleted to make room for the image."""
+
+
 # Sent to nodes
 
 

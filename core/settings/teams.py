@@ -25,13 +25,16 @@ class Resource(NamedTuple):
     """Its name in the API."""
     noun: str
     show: Callable[[int], str] = str
+    hint: str = ""
+    """Further sentences for the error about an exceeded quota."""
 
 
+_KEPT_IMAGES = ". A deployment needs room for three versions: the new one, the running one, and that for a rollback"
 RESOURCES = (
     Resource("tasks", "Tasks", "tasks"),
     Resource("cpus", "NanoCPUs", "CPUs", lambda nano_cpus: f"{nano_cpus / 1e9:g}"),
     Resource("memory", "MemoryBytes", "memory", format_size),
-    Resource("images", "ImageBytes", "images", format_size),
+    Resource("images", "ImageBytes", "images", format_size, _KEPT_IMAGES),
     Resource("objects", "Objects", "objects"),
 )
 """In the order of the fields of `Quota`."""

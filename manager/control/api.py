@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol, TypeVar
 
 from core.model import (
+    AddedImage,
     Cluster,
     ClusterSpec,
     Explanation,
@@ -248,8 +249,8 @@ class LeaderApi(Protocol):
         """Raise FailedPrecondition if a first route would find no image for the router."""
         ...
 
-    async def add_image(self, spec: ImageSpec, node_id: str) -> str:
-        """Begin the push of an image whose blobs are on this node, and return the image's id. Can be repeated."""
+    async def add_image(self, spec: ImageSpec, node_id: str) -> AddedImage:
+        """Begin the push of an image whose blobs are on this node. Can be repeated."""
         ...
 
     async def tag_image(self, image_id: str, tag: str, labels: Mapping[str, str]) -> None:

@@ -61,7 +61,7 @@ class LeaderCalls:
     remove_object = LeaderCall(Api.remove_object, WRITE, pb.RemoveObjectRequest, pb.Empty)
     command_volume = LeaderCall(Api.command_volume, WRITE, pb.CommandVolumeRequest, pb.Empty)
     request_run = LeaderCall(Api.request_run, REPEATABLE, pb.RequestRunRequest, pb.Empty)
-    add_image = LeaderCall(Api.add_image, REPEATABLE, pb.AddImageRequest, pb.ObjectId)
+    add_image = LeaderCall(Api.add_image, REPEATABLE, pb.AddImageRequest, model.AddedImage)
     tag_image = LeaderCall(Api.tag_image, REPEATABLE, pb.TagImageRequest, pb.Empty)
     remove_image = LeaderCall(Api.remove_image, WRITE, pb.GetRequest, pb.Empty)
     prune_images = LeaderCall(Api.prune_images, WRITE, pb.PruneImagesRequest, pb.ImageList)

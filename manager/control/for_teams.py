@@ -15,6 +15,7 @@ from typing import TypeVar
 
 from core.errors import NotFound, PermissionDenied
 from core.model import (
+    AddedImage,
     Cluster,
     Config,
     Explanation,
@@ -354,7 +355,7 @@ class TeamControl(AdminCalls):
             self.require(command.new_name)
         await self._control.command_volume(command)
 
-    async def add_image(self, spec: ImageSpec, node_id: str) -> str:
+    async def add_image(self, spec: ImageSpec, node_id: str) -> AddedImage:
         self.require(spec.name)
         return await self._control.add_image(spec, node_id)
 

@@ -44,10 +44,10 @@ class Need(IntEnum):
     NONE = 0
     HISTORY = 1
     """A rollback to an older release would use it."""
-    ROLLBACK = 2
-    """A rollback of the last change would use it."""
+    PREVIOUS_SPEC = 2
+    """A rollback of a single service would use it."""
     CURRENT = 3
-    """It runs, or the cluster may start it without a user's command."""
+    """It runs, or a revert or the rollback of a stack's last change would use it."""
 
 
 class _Use(NamedTuple):
@@ -161,14 +161,14 @@ def _uses(view: View) -> Iterator[_Use]:
 
 
 def _need_of_previous(service: Service) -> Need:
-    return Need.CURRENT if is_unfinished(service) or service.canary is not None else Need.ROLLBACK
+    return Need.CURRENT if is_unfinished(service) or service.canary is not None else Need.PREVIOUS_SPEC
 
 
 def _need_of_release(view: View, release: Release) -> Need:
     if release.state != State.SUCCEEDED:  # its revert, or that of the next release, restores its earlier specs
         return Need.CURRENT
     ended = [item for item in releases_of(view, release.stack) if item.state not in ACTIVE]
-    return Need.ROLLBACK if release is last_change(ended) else Need.HISTORY
+    return Need.CURRENT if release is last_change(ended) else Need.HISTORY
 
 
 def _references(view: View, spec: TaskSpec) -> list[str]:

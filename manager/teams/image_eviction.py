@@ -3,28 +3,41 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from core.docker.images import BUILD_INPUTS, MIN_AGE, PROJECT_PATH, images_of, reference_of
-from core.model import Image, ImageSpec
+from core.docker.images import BUILD_INPUTS, MIN_AGE, PROJECT_PATH, engine_name, images_of, reference_of
+from core.model import Image, ImageSpec, Release, Service
 from core.settings.teams import is_own, stack_of
+from core.words import shortened
 from manager.images.catalog import stored_size
 from manager.images.usage import Need, last_upload, needs_by_image
-from manager.queries.releases import newest_release
+from manager.queries.releases import newest_release, releases_of, restorable
 from manager.queries.teams import team_of
 from manager.state.store import Transaction, View
 
+_LONGEST_LIST = 800
+"""In bytes."""
 
-def make_room(tx: Transaction, new: ImageSpec, now: int) -> None:
-    """Delete images until `new` fits into its team's quota. Delete none if that is not enough."""
+
+def make_room(tx: Transaction, new: ImageSpec, now: int) -> list[str]:
+    """Delete images until `new` fits into its team's quota, and return warnings that say what is lost.
+
+    Delete none if that is not enough.
+    """
     team = team_of(tx, new.name)
     if team is None or not team.spec.quota.image_bytes:
-        return
+        return []
     stored = [image for image in tx.all(Image) if is_own(team.spec, image.spec.name)]
     after_push = [*stored, Image(spec=new)]
     size = stored_size(after_push)
     excess = size - team.spec.quota.image_bytes
-    if excess > 0 and size > stored_size(stored):
-        candidates = _candidates(tx, stored, stack_of(new.name), now)
-        _delete(tx, _enough_for(excess, candidates, after_push))
+    if excess <= 0 or size == stored_size(stored):
+        return []
+    candidates = _candidates(tx, stored, stack_of(new.name), now)
+    chosen = _enough_for(excess, candidates, after_push)
+    if not chosen:
+        return []
+    names = shortened(", ".join(engine_name(reference_of(image.spec)) for image in chosen), _LONGEST_LIST)
+    deletion = f"to stay within the quota of team {team.spec.name}, the push of {new.name} has deleted {names}"
+    return [deletion, *_delete(tx, chosen)]
 
 
 def _candidates(view: View, images: Sequence[Image], pushing_stack: str, now: int) -> list[Image]:
@@ -43,7 +56,7 @@ def _is_dispensable(image: Image, need: Need, pushing_stack: str) -> bool:
     if need is Need.NONE:  # a user may keep a tagged image for later, and can remove it
         is_from_stack = BUILD_INPUTS in image.spec.labels or PROJECT_PATH in image.spec.labels
         return is_from_stack or not image.tags
-    if need is Need.ROLLBACK:  # a preview must not take away the rollback of production
+    if need is Need.PREVIOUS_SPEC:  # a preview must not take away the rollback of production
         return stack_of(image.spec.name) == pushing_stack
     return need is Need.HISTORY
 
@@ -69,11 +82,30 @@ def _enough_for(excess: int, candidates: Sequence[Image], images: Sequence[Image
     return []
 
 
-def _delete(tx: Transaction, images: Sequence[Image]) -> None:
-    """Delete the images, and the previous specs that name them."""
+def _delete(tx: Transaction, images: Sequence[Image]) -> list[str]:
+    """Delete the images, and the previous specs that name them. Return a warning for each rollback that is lost."""
+    deleted = {reference_of(image.spec) for image in images}
+    warnings = [
+        f"release {release.number} of stack {release.stack} can no longer be restored"
+        for release in _restorable_with(tx, deleted)
+    ]
+    for service in _rolling_back_to(tx, deleted):
+        tx.change(service, previous_spec=None)
+        warnings.append(f"`pyswarm service rollback {service.spec.name}` is no longer possible")
     for image in images:
         tx.delete(Image, image.id)
-    deleted = {reference_of(image.spec) for image in images}
-    for service in list(tx.services()):
-        if service.previous_spec is not None and deleted.intersection(images_of(service.previous_spec.task)):
-            tx.change(service, previous_spec=None)
+    return warnings
+
+
+def _restorable_with(view: View, references: set[str]) -> list[Release]:
+    stacks = sorted({release.stack for release in view.all(Release)})
+    releases = (release for stack in stacks for release in restorable(view, releases_of(view, stack)))
+    return [release for release in releases if references.intersection(release.pins)]
+
+
+def _rolling_back_to(view: View, references: set[str]) -> list[Service]:
+    return [
+        service
+        for service in view.services()
+        if service.previous_spec is not None and references.intersection(images_of(service.previous_spec.task))
+    ]

@@ -102,7 +102,7 @@ def within_quota(view: View, name: str) -> Iterator[None]:
             raise PermissionDenied(
                 f"{name} exceeds the quota of team {team.spec.name} for {resource.noun}: the team has "
                 f"{resource.show(old)} of {resource.show(most)}, and would have {resource.show(new)}. Use less, or ask "
-                f"an admin for `pyswarm team update {team.spec.name} --max-{resource.flag} ...`"
+                f"an admin for `pyswarm team update {team.spec.name} --max-{resource.flag} ...`{resource.hint}"
             )
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 from core.docker.images import KEY_BYTES
 from core.ids import new_id
 from core.model import (
+    AddedImage,
     Image,
     ImageSpec,
 )
@@ -22,18 +23,19 @@ from manager.teams.quota import within_quota
 
 
 class ImageCalls(ControlBase):
-    async def add_image(self, spec: ImageSpec, node_id: str) -> str:
+    async def add_image(self, spec: ImageSpec, node_id: str) -> AddedImage:
         check_size(spec)
         check_kind(Image, self._members(), self._store)
         made_id = new_id()
         key = os.urandom(KEY_BYTES)
         now = self._clock.now()
 
-        def add(tx: Transaction) -> str:
+        def add(tx: Transaction) -> AddedImage:
             policy.check_object(tx, spec)
-            make_room(tx, spec, now)
+            warnings = make_room(tx, spec, now)
             with within_quota(tx, spec.name):
-                return catalog.add_image(tx, made_id, key, spec, node_id, now)
+                image_id = catalog.add_image(tx, made_id, key, spec, node_id, now)
+            return AddedImage(image_id, tuple(warnings))
 
         return await self._replicator.update(add)
 

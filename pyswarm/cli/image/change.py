@@ -9,7 +9,7 @@ from core.docker.images import CLUSTER_REGISTRY, KEPT_BUILDS
 from core.errors import PyswarmError
 from core.units import format_size
 from pyswarm.cli.image.show import image_path, images_argument
-from pyswarm.cli.output.printing import confirm, print_text
+from pyswarm.cli.output.printing import confirm, print_once, print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import Completions, command, for_each
 from pyswarm.cli.parsing.options import COUNT, POSITIVE_DURATION
@@ -17,7 +17,7 @@ from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import fail_if
 from pyswarm.client.images.builders import BUILDS
 from pyswarm.client.images.local import name_in_cluster, push_image
-from pyswarm.client.images.upload import IMAGES
+from pyswarm.client.images.upload import IMAGES, report_deletions
 from pyswarm.common import api
 from pyswarm.common.builds.docker import Docker
 
@@ -46,6 +46,7 @@ def _complete_local(ctx: click.Context, param: click.Parameter, incomplete: str)
 def push(client: Client, image: str, name: str, quiet: bool) -> None:
     name, tag = name_in_cluster(name or image)
     stored = push_image(client, Docker(os.environ), image, name, tag, Console(quiet).start_progress())
+    report_deletions(stored, print_once)
     print_text(stored["Reference"] if quiet else f"Stored {CLUSTER_REGISTRY}/{name}:{tag}@{stored['Digest']}")
 
 

@@ -12,7 +12,7 @@ from core.settings.labels import IMAGE
 from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name, name_part
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import service_name
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.build_or_pull import built_services, named_image
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
@@ -23,7 +23,7 @@ from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.building import Building
 from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
-from pyswarm.client.images.upload import IMAGES, check_daemon
+from pyswarm.client.images.upload import IMAGES, check_daemon, report_deletions
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.retry import is_temporary
 from pyswarm.common import api
@@ -121,7 +121,8 @@ class StackBuilds:
             name, _, _ = split_reference(service["Labels"][IMAGE])
             reference = cluster_reference(name, digest)
             if not job.stored or self._running.get(service["Name"]) != reference:
-                self._client.post(IMAGES, {"Name": name, "Tag": _TAG, "Manifest": digest, "Labels": labels})
+                body = {"Name": name, "Tag": _TAG, "Manifest": digest, "Labels": labels}
+                report_deletions(self._client.post(ApiPath[api.Image](IMAGES), body), self._reporter.warn_once)
             _set_image(service, reference)
 
         with ThreadPoolExecutor() as threads:

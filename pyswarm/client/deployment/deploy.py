@@ -72,7 +72,7 @@ def _prepare(
     builds = StackBuilds(client, desired, options, reporter)
     builds.run()
     for archive in desired.copied.archives:
-        store_archive(client, archive, reporter.start_progress())
+        store_archive(client, archive, reporter.start_progress(), reporter.warn_once)
     before = services_by_name(client, desired.name)
     headers = prepare_services(client, desired.services, before, builds.services, options, reporter)
     return before, headers, "".join(f"\n{hint}" for hint in builds.hints)

@@ -28,7 +28,7 @@ def spec_from_files(
     builds = StackBuilds(client, desired, with_cluster_settings(client, options, reporter), reporter)
     builds.run(only=spec["Name"])
     for archive in desired.copied.archives:
-        store_archive(client, archive, reporter.start_progress())
+        store_archive(client, archive, reporter.start_progress(), reporter.warn_once)
     headers = prepare_services(
         client, [spec], services_by_name(client, desired.name), builds.services, options, reporter
     )

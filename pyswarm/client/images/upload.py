@@ -52,6 +52,12 @@ def store_image(
     )
 
 
+def report_deletions(pushed: api.Image, warn: Callable[[str], None]) -> None:
+    """Report what the push of this image has deleted."""
+    for warning in pushed.get("Warnings", ()):
+        warn(f"WARNING: {warning}")
+
+
 def stored_sizes(client: Client) -> StoredSize | None:
     """Return a function that asks the daemon for a blob's size; None if the daemon is too old for that."""
     if client.feature_level() < LEVEL_0_4:

@@ -2,14 +2,14 @@
 
 import hashlib
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from core.docker.images import PROJECT_PATH, cluster_reference
 from core.docker.oci import LAYER, descriptor, digest_of, manifest_of
 from core.errors import FailedPrecondition
 from pyswarm.client.connection import Client
-from pyswarm.client.images.upload import BLOBS, Progress, send_missing, store_image
+from pyswarm.client.images.upload import BLOBS, Progress, report_deletions, send_missing, store_image
 from pyswarm.client.project_files.archive import Tree, measure
 
 _CONFIG = b"{}"
@@ -40,12 +40,13 @@ def archive_of(stack: str, path: str, tree: Tree) -> Archive:
     return Archive(path, "/".join(filter(None, names)), tree, *measure(tree.chunks()))
 
 
-def store_archive(client: Client, archive: Archive, progress: Progress) -> None:
+def store_archive(client: Client, archive: Archive, progress: Progress, warn: Callable[[str], None]) -> None:
     """Send the archive unless the cluster has it. The files are read again, so that no copy is written to disk."""
     send_missing(client, BLOBS, {archive.digest: archive.size}, lambda _: _unchanged(archive), archive.path, progress)
     blobs = {digest_of(blob): blob for blob in (_CONFIG, archive.manifest)}
     labels = {PROJECT_PATH: archive.path}
-    store_image(client, archive.name, digest_of(archive.manifest), blobs, lambda _: None, labels=labels)
+    stored = store_image(client, archive.name, digest_of(archive.manifest), blobs, lambda _: None, labels=labels)
+    report_deletions(stored, warn)
 
 
 def _unchanged(archive: Archive) -> Iterator[bytes]:

@@ -188,6 +188,7 @@ class Image(Meta):
     UsedBy: list[str]
     Services: NotRequired[list[str]]
     Problem: str
+    Warnings: NotRequired[list[str]]
 
 
 PrunedImages = TypedDict("PrunedImages", {"ImagesDeleted": list[str], "SpaceReclaimed": int})

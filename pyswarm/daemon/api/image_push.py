@@ -8,7 +8,7 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.docker.images import MAX_MANIFEST, check_name, cluster_reference
 from core.errors import AlreadyExists, InvalidArgument, NotFound, Unavailable
-from core.model import Blob, Image, ImageSpec
+from core.model import AddedImage, Blob, Image, ImageSpec
 from core.words import shortened
 from manager.images import findings, holders
 from manager.images.catalog import check_labels, source_of
@@ -32,8 +32,8 @@ class BlobsMissing(AlreadyExists):
         super().__init__(f"blobs are missing in the cluster: {shortened(', '.join(digests), _LONGEST_LIST)}")
 
 
-async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[str, str]) -> str:
-    """Store the image with the manifest or index `digest`, and return its id once it has its first copies.
+async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[str, str]) -> AddedImage:
+    """Store the image with the manifest or index `digest`, and return once it has its first copies.
 
     After an error, `tag` stays with its former image, and the uploaded blobs stay for another attempt.
     """
@@ -45,10 +45,16 @@ async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[
     known = view.named(Image, cluster_reference(name, digest))
     is_stored = known is not None and bool(holders.copies_of(view, known))
     spec = known.spec if known is not None and is_stored else await _collect(node, view, name, digest)
-    image_id = await cluster.add_image(replace(spec, labels=labels), node.status().node_id)
-    await _wait_for_copies(node, image_id, _COPY_TIMES * holders.copy_time(spec) / SECOND)
-    await cluster.tag_image(image_id, tag, labels)
-    return image_id
+    added = await cluster.add_image(replace(spec, labels=labels), node.status().node_id)
+    try:
+        await _wait_for_copies(node, added.id, _COPY_TIMES * holders.copy_time(spec) / SECOND)
+    except Unavailable as error:
+        if not added.warnings:
+            raise
+        # The next attempt deletes nothing, so it cannot report this.
+        raise Unavailable(f"{error.message}. Also, {'; '.join(added.warnings)}") from None
+    await cluster.tag_image(added.id, tag, labels)
+    return added
 
 
 async def make_local(node: NodeApi, view: View, digests: Collection[str]) -> None:

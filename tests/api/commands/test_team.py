@@ -1,11 +1,14 @@
 """`pyswarm team`, and what a team's policy does to `pyswarm stack`."""
 
 import json
+import os
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from core.clock import SECOND
 from core.model import Team
 from tests.support.gateway import gateway_for
 
@@ -128,3 +131,17 @@ async def test_example_passes_the_policy_unchanged(pyswarm, cluster, tmp_path, n
     (folder / ".env").write_text("VOTE_PASSWORD=x")
     file = next(folder.glob("*compose.yml"))
     await pyswarm("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), name)
+
+
+async def test_deployment_at_the_quota_says_what_its_push_has_deleted(pyswarm, cluster, tmp_path):
+    spec = replace(cluster.cluster.spec, release_policy="safe", release_history=5)
+    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, spec=spec)))
+    await pyswarm("team", "create", "shop", "--max-images", "350K")
+    files = project(tmp_path, "services: {web: {image: nginx, volumes: ['./html:/html:ro']}}")
+    for _ in range(4):
+        (tmp_path / "html/index.html").write_bytes(os.urandom(100_000))
+        cluster.clock.advance(SECOND)
+        deployed = await pyswarm("stack", "deploy", *files, "shop")
+    assert "the push of shop/files/html has deleted pyswarm.invalid/shop/files/html:sha-" in deployed.stderr
+    assert "WARNING: release 1 of stack shop can no longer be restored" in deployed.stderr
+    await pyswarm("stack", "rollback", "shop")

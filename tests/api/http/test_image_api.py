@@ -183,6 +183,17 @@ async def test_push_without_a_second_copy_fails_and_moves_no_tag(session, cluste
     assert (await push(session, "web", V2, Tag="latest"))["Tags"] == ["latest"]
 
 
+async def test_failed_push_says_what_it_has_deleted(session, cluster, pyswarm, monkeypatch):
+    monkeypatch.setattr(image_push, "_STUCK", 0)
+    other = await cluster.add_node("w1")
+    await pyswarm("team", "create", "shop", "--max-images", "15K")
+    await push(session, "shop/web", build_of(b"1" * 10_000))
+    cluster.clock.advance(2 * MIN_AGE)
+    cluster.agents.image_errors[other.id] = "the disk is full"
+    _, error = await try_push(session, "shop/web", build_of(b"2" * 10_000))
+    assert "push again. Also, to stay within the quota of team shop, the push of shop/web has" in error["message"]
+
+
 async def test_distribution_shows_the_digest_and_platforms_of_a_tag(session):
     both = index_of(V1, build_of(BASE, architecture="arm64"))
     await push(session, "shop/web", both, Tag="1")

@@ -32,12 +32,12 @@ def server() -> Iterator[Cluster]:
 def test_team_deploys_at_its_quota_and_its_removed_stack_leaves_nothing(server: Cluster, tmp_path: Path) -> None:
     (tmp_path / "compose.yml").write_text(COMPOSE)
     (tmp_path / "Dockerfile").write_text("FROM busybox\nCOPY layer /\n")
-    server.pyswarm("m1", "team", "create", "shop", "--max-images", "12M")
+    server.pyswarm("m1", "team", "create", "shop", "--max-images", "16M")
     flags = ("--resolve-image=never", f"-c={tmp_path}/compose.yml")
-    for _ in range(3):
+    for _ in range(4):
         (tmp_path / "layer").write_bytes(os.urandom(4 << 20))
         server.pyswarm("m1", "stack", "deploy", "--detach=false", *flags, "shop")
-    assert len(server.api("m1").get("/pyswarm/images")) == 2
+    assert len(server.api("m1").get("/pyswarm/images")) == 3
     server.pyswarm("m1", "stack", "rollback", "--detach=false", "shop")
 
     # This command ignores SIGTERM, so its task ends long after those of the stack.

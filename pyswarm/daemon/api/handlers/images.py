@@ -37,20 +37,25 @@ async def inspect(request: web.Request) -> web.Response:
     It has the `Reference` for specs, a `Size` in bytes, `Platforms`, its `Copies` and `Holders`, `UsedBy`, the
     `Services` whose present specs use it, and a `Problem` if copies are missing.
     """
-    return await _respond_image(request, request.match_info["ref"])
+    return json_response(await _shown_image(request, request.match_info["ref"]))
 
 
 async def create(request: web.Request) -> web.Response:
     """Store the image whose blobs were uploaded to this manager, and return it once it has two copies.
 
     The body has the `Name`, the digest of the `Manifest` or index, and optionally a `Tag` and `Labels`. A cluster with
-    one node needs one copy. The status 409 means that blobs are missing.
+    one node needs one copy. The status 409 means that blobs are missing. `Warnings` names the images that were
+    deleted for a team's quota, and the rollbacks that needed them.
     """
     control(request)  # raises NotManager
     fields = Fields(await read_body(request))
     wanted = fields.text("Name"), fields.text("Tag"), fields.text("Manifest"), fields.labels("Labels")
     fields.refuse_others()
-    return await _respond_image(request, await push(node_of(request), *wanted))
+    added = await push(node_of(request), *wanted)
+    image = await _shown_image(request, added.id)
+    if added.warnings:
+        image["Warnings"] = list(added.warnings)
+    return json_response(image)
 
 
 async def remove(request: web.Request) -> web.Response:
@@ -103,6 +108,6 @@ async def distribution(request: web.Request) -> web.Response:
     return json_response(show_distribution(find_image(view, request.match_info["ref"])))
 
 
-async def _respond_image(request: web.Request, ref: str) -> web.Response:
+async def _shown_image(request: web.Request, ref: str) -> api.Image:
     view, _ = await control(request).read_state()
-    return json_response(show_image(view, find_image(view, ref), users_by_image(view), services_by_image(view)))
+    return show_image(view, find_image(view, ref), users_by_image(view), services_by_image(view))

@@ -3,7 +3,7 @@
 import pytest
 
 from core.clock import SECOND
-from core.docker.images import BUILD_INPUTS, KEPT_BUILDS, MIN_AGE, reference_of
+from core.docker.images import BUILD_INPUTS, KEPT_BUILDS, MIN_AGE, engine_name, reference_of
 from core.errors import FailedPrecondition, PermissionDenied
 from core.model import Image, Quota
 from core.settings.releases import State
@@ -32,7 +32,7 @@ class Builds(Shop):
         spec = image_spec(name, version, {} if by_hand else {BUILD_INPUTS: ""})
 
         def add(tx):
-            make_room(tx, spec, self.now)
+            self.warnings = make_room(tx, spec, self.now)
             with within_quota(tx, name):
                 push_to(tx, spec, next(iter(tx.nodes())).id, self.now, tag=str(version))
 
@@ -89,6 +89,11 @@ def test_oldest_release_gives_up_its_image_at_the_quota(shop):
     shop.release(1, 2, 3)
     shop.push(4)
     assert shop.versions() == [2, 3, 4]
+    deleted = engine_name(reference_of(image_spec("shop/web", 1)))
+    assert shop.warnings == [
+        f"to stay within the quota of team shop, the push of shop/web has deleted {deleted}",
+        "release 1 of stack shop can no longer be restored",
+    ]
     assert [item.number for item in restorable(shop.store, releases_of(shop.store, "shop"))] == [3, 2]
     with pytest.raises(FailedPrecondition, match="no longer kept: choose 3, 2"):
         shop.send(is_rollback=True, rollback_to=1)
@@ -103,16 +108,26 @@ def test_unused_builds_go_first_but_not_tagged_images_pushed_by_hand(shop):
     assert shop.versions() == [1, 2, 4, 5, 9]
 
 
-def test_only_the_same_stack_takes_the_image_of_the_last_rollback(shop):
+@pytest.mark.parametrize("name", ["shop/web", "shop-pr/web"])
+def test_push_keeps_the_image_for_the_rollback_of_a_stack(shop, name):
     shop.limit(2)
     shop.release(1, 2)
+    with pytest.raises(PermissionDenied, match=r"quota.*room for three versions"):
+        shop.push(3, name)
+    assert shop.versions() == [1, 2]
+    assert shop.deploy(is_rollback=True).state == State.SUCCEEDED
+
+
+def test_only_the_same_stack_takes_the_image_of_an_old_previous_spec(shop):
+    shop.limit(2)
+    shop.release(1, 2)
+    shop.deploy(shop.named("shop_web").spec, server("shop_api", shop.named("shop_web").spec.task.container.image))
     with pytest.raises(PermissionDenied, match="quota"):
         shop.push(3, "shop-pr/web")
     shop.push(3)
     assert shop.versions() == [2, 3]
     assert shop.named("shop_web").previous_spec is None
-    with pytest.raises(FailedPrecondition, match="Deploy the earlier files"):
-        shop.send(is_rollback=True)
+    assert shop.warnings[-1] == "`pyswarm service rollback shop_web` is no longer possible"
 
 
 @pytest.mark.parametrize("is_sent", [False, True])
@@ -132,5 +147,6 @@ async def test_control_api_makes_room():
     world = await new_world(team(quota=room_for(1)))
     await world.control.add_image(image_spec("shop/web", 1), "n")
     world.clock.advance(2 * MIN_AGE)
-    new_id = await world.control.add_image(image_spec("shop/web", 2), "n")
-    assert [image.id for image in world.store.all(Image)] == [new_id]
+    added = await world.control.add_image(image_spec("shop/web", 2), "n")
+    assert [image.id for image in world.store.all(Image)] == [added.id]
+    assert "has deleted pyswarm.invalid/shop/web:sha-" in added.warnings[0]

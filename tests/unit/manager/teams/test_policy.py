@@ -298,9 +298,8 @@ async def test_refusal_is_the_same_whether_or_not_the_foreign_object_exists(worl
 
     before = await refusals()
     await world.control.create_secret_or_config(SecretSpec("blog_key", data=b"x"), request_id())
-    await world.control.tag_image(
-        await world.control.add_image(ImageSpec("blog/web", digest=DIGEST), "n"), "latest", {}
-    )
+    added = await world.control.add_image(ImageSpec("blog/web", digest=DIGEST), "n")
+    await world.control.tag_image(added.id, "latest", {})
     network = await world.control.create_network(NetworkSpec("blog_2"), request_id())
     assert await refusals() == before
     for ref in (network.id, network.id[:6]):
@@ -404,9 +403,9 @@ async def test_other_objects_keep_the_policy(world: ControlWorld, spec) -> None:
 
 
 async def test_labels_cannot_be_added_afterwards(world: ControlWorld) -> None:
-    image_id = await world.control.add_image(ImageSpec("shop/web", digest=DIGEST), "n")
+    added = await world.control.add_image(ImageSpec("shop/web", digest=DIGEST), "n")
     with pytest.raises(PermissionDenied, match="cache-origin"):
-        await world.control.tag_image(image_id, "", {"pyswarm.cache-origin": "nginx"})
+        await world.control.tag_image(added.id, "", {"pyswarm.cache-origin": "nginx"})
     key = world.store.secret(await world.control.create_secret_or_config(SecretSpec("shop_key", data=b"x"), b"1"))
     with pytest.raises(PermissionDenied, match="stack 'blog'"):
         await world.control.update_secret_or_config(key.id, key.meta.version, SecretSpec("shop_key", {STACK: "blog"}))

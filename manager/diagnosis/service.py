@@ -62,6 +62,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *_ambiguous_names(view, service),
         *findings.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
         *findings.splits(view, service, live),
+        *findings.replacements(view, service),
         *findings.transfers(view, service),
         *policy.findings_of(view, service),
     ]

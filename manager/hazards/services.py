@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
-from core.model import Node, Service, ServiceMode, Task, Volume
+from core.model import Node, Service, ServiceMode, Task
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal, service_changes, services_named
-from manager.queries.bindings import exclusive_volumes, size_of, starts_first, users_of
-from manager.queries.data import DataMount, data_mounts, unbound_data, written_data
+from manager.queries.bindings import exclusive_volumes, size_of, starts_first
+from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import is_sidecar, main_of, members_of
 from manager.queries.tasks import is_running, is_wanted, replaces_tasks, satisfies
@@ -74,11 +74,10 @@ def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:
 def _abandoned_volumes(view: View, service: Service) -> Iterator[str]:
     """Describe the volumes of a removed service that a new one of the same name does not mount."""
     mounted = {mount.name for mount in data_mounts(view, service)}
-    former = [item for item in view.all(Volume) if item.service_name == service.spec.name and item.has_data]
+    former = abandoned_volumes(view, service)
     if mounted and mounted.isdisjoint(volume.spec.name for volume in former):
         for volume in former:
-            if not users_of(view, volume.spec.name):
-                yield _no_longer_mounted(f"volume {volume.spec.name}", service.spec.name, volume.hostname)
+            yield _no_longer_mounted(f"volume {volume.spec.name}", service.spec.name, volume.hostname)
 
 
 def _no_longer_mounted(data: str, service: str, hosts: str) -> str:

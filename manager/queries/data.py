@@ -7,7 +7,7 @@ from core.model import ContainerSpec, HostPath, Mount, MountType, Service, Volum
 from core.settings.paths import is_data, shared_targets
 from core.settings.socket_mounts import normal_path
 from core.settings.volumes import Policy, Sharing, settings_of
-from manager.queries.bindings import policy_of, present
+from manager.queries.bindings import policy_of, present, users_of
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
 from manager.state.store import View
@@ -59,6 +59,13 @@ def unbound_data(view: View, service: Service) -> list[DataMount]:
     local = (mount for mount in data_mounts(view, service) if mount.is_local and not (mount.has_home or mount.is_cache))
     # A read-only path usually has settings or code, which are the same on each node.
     return [mount for mount in local if mount.writes or mount.is_volume]
+
+
+def abandoned_volumes(view: View, service: Service) -> list[Volume]:
+    """Return the volumes with data that a service of this name has written, and that no service mounts any more."""
+    former = view.find(Volume, "service", service.spec.name)
+    unused = (item for item in former if item.has_data and not item.removed and not users_of(view, item.spec.name))
+    return sorted(unused, key=lambda volume: volume.spec.name)
 
 
 def _volume(view: View, service: Service, slot: int, mount: Mount) -> DataMount | None:

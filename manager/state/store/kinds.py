@@ -208,7 +208,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
         "volume",
         name=lambda volume: volume.spec.name,
         ignores_case=False,
-        indexes={"node": _nodes_of_volume},
+        indexes={"node": _nodes_of_volume, "service": lambda volume: (volume.service_name,)},
         finds_prefixes=False,  # a mistyped name must not select another volume's data
         labels=lambda volume: volume.labels,
     ),

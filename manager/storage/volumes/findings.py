@@ -6,7 +6,7 @@ from core.model import Service, ServiceMode, Task, TaskState, Volume
 from core.settings.volumes import PLACEMENT, SHARING, Policy
 from core.words import shortened
 from manager.queries.bindings import users_of
-from manager.queries.data import unbound_data
+from manager.queries.data import abandoned_volumes, data_mounts, unbound_data
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.state.store import View
 from manager.storage.volumes import problems
@@ -55,6 +55,34 @@ def splits(view: View, service: Service, live: Sequence[Task]) -> Iterator[Findi
                 f"if it is a cache, give it {PLACEMENT}={Policy.ANY}"
             )
             yield Finding(Code.VOLUME, Severity.WARNING, message, remedy)
+
+
+def replacements(view: View, service: Service) -> Iterator[Finding]:
+    """Yield a finding for each volume with data that the service has left for a newer one, as after a rename."""
+    for old in abandoned_volumes(view, service):
+        new = _successor(view, service, old)
+        if new is None:
+            continue
+        name = old.spec.name
+        yield Finding(
+            Code.VOLUME,
+            Severity.WARNING,
+            f"{service.spec.name} uses the newer volume {new.spec.name}, and no longer its data in {name} on "
+            f"{old.hostname}",
+            f"to return to that data, mount {name} again (in a compose file, with the volume's `name:`). If you no "
+            "longer need it, delete it",
+            command=f"pyswarm volume rm {name}",
+            subject=_subject(old),
+        )
+
+
+def _successor(view: View, service: Service, old: Volume) -> Volume | None:
+    """Return a volume that the slot of `old` writes, and that was created later."""
+    mounts = data_mounts(view, service, old.slot or 1)
+    if any(mount.name == old.spec.name for mount in mounts):  # the service has only been scaled down
+        return None
+    written = (view.named(Volume, mount.name) for mount in mounts if mount.writes)
+    return next((item for item in written if item is not None and item.meta.created_at > old.meta.created_at), None)
 
 
 def transfers(view: View, service: Service) -> Iterator[Finding]:

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition
-from core.model import LocalVolume, Release
+from core.model import LocalVolume, Release, Volume, VolumeAction, VolumeCommand
 from manager.queries.tasks import is_live
 from tests.support.memory.volume_agents import VolumeAgents
 
@@ -117,6 +117,35 @@ async def test_deployment_warns_of_a_renamed_volume_and_of_the_restart(stack, sh
             "`name: shop_data`",
             "WARNING: shop_db is down while it restarts, because it has only one task on volume shop_data",
         ]
+
+
+@pytest.mark.parametrize("ending", ["remove", "mount again"])
+async def test_renamed_volume_needs_attention_until_the_user_decides(stack, shop, agents, pyswarm, ending):
+    renamed = await stack("deploy", SHOP.replace("data:/", "other:/"), "--detach=false")
+    assert renamed.exit == 0
+    await agents.follow_orders()
+    for command in ("status", "explain", "service explain shop_db", "stack explain shop"):
+        shown = " ".join((await pyswarm.run(*command.split())).stdout.split())
+        assert "shop_db uses the newer volume shop_other, and no longer its data in shop_data on w1" in shown
+        assert "pyswarm volume rm shop_data" in shown
+    if ending == "remove":
+        await agents.cluster.control.command_volume(VolumeCommand(VolumeAction.REMOVE, "shop_data"))
+    else:
+        await stack("deploy", SHOP)
+    await agents.follow_orders()
+    assert "newer volume" not in (await pyswarm.run("explain")).stdout
+
+
+async def test_volume_of_a_slot_that_was_scaled_away_needs_no_attention(stack, agents, pyswarm):
+    per_slot = SHOP.replace("data: {}", "data: {name: 'data-{{.Task.Slot}}'}").replace("replicas: 1", "replicas: 2")
+    await stack("deploy", per_slot)
+    await agents.follow_orders()
+    await stack(
+        "deploy", per_slot.replace('"]\n    deploy: {replicas: 2', '", "other:/log"]\n    deploy: {replicas: 1')
+    )
+    await agents.follow_orders()
+    assert {volume.spec.name for volume in agents.cluster.store.all(Volume)} == {"data-1", "data-2", "shop_other"}
+    assert "newer volume" not in (await pyswarm.run("explain")).stdout
 
 
 @pytest.mark.parametrize(

@@ -20,3 +20,4 @@ class HazardCode(StrEnum):
     MOVED = "moved"
     SETTINGS = "settings"
     BACKUP_KEYS = "backup-keys"
+    MIGRATION = "migration"

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from manager.hazards import backups, nodes, services, stacks, volumes, writers
+from manager.hazards import backups, migrations, nodes, services, stacks, volumes, writers
 from manager.hazards.proposal import Hazard, Proposal
 from manager.state.store import View
 
@@ -22,9 +22,11 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     services.restarts,
     services.unnamed_volumes,
     services.rebalances,
+    migrations.cancellation,
     volumes.weaker_settings,
     volumes.weaker_default,
     volumes.commands,
+    volumes.removed_copies,
     volumes.adopted_paths,
     backups.shorter_keep,
     backups.shorter_keep_of_cluster,

@@ -44,6 +44,10 @@ class Proposal:
     removed: Sequence[str] = ()
     restarted: Sequence[str] = ()
     rebalanced: Sequence[str] = ()
+    promoted: Sequence[str] = ()
+    """The services whose canary updates are completed."""
+    cancelled_stack: str = ""
+    """The stack whose running release is cancelled."""
     deployment: Deployment | None = None
     """Set if `specs` are all services in a stack's files."""
     shares_data: bool = False
@@ -73,6 +77,13 @@ def service_changes(view: View, proposal: Proposal) -> Iterator[ServiceChange]:
     for name, spec in proposal.specs.items():
         old = view.service_by_name(name)
         yield ServiceChange(old, replace(old or Service(), spec=spec))
+
+
+def promotions(view: View, proposal: Proposal) -> Iterator[tuple[Service, Service]]:
+    """Yield each promoted service with the spec of its old tasks, and with that of its canaries."""
+    for service in services_named(view, proposal.promoted):
+        if service.canary is not None and service.previous_spec is not None:
+            yield replace(service, spec=service.previous_spec), service
 
 
 def services_named(view: View, names: Sequence[str]) -> list[Service]:

@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
-from core.model import Node, Service, ServiceMode, Task
+from core.model import Node, Service, ServiceMode, ServiceSpec, Task
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
-from manager.hazards.proposal import Hazard, Proposal, service_changes, services_named
+from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
 from manager.queries.bindings import exclusive_volumes, size_of, starts_first
 from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
 from manager.queries.nodes import hostname_of
@@ -31,7 +31,7 @@ def mount_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 def hidden_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for each mount whose data the service no longer finds at the same path."""
-    for old, new in service_changes(view, proposal):
+    for old, new in (*service_changes(view, proposal), *promotions(view, proposal)):
         texts = _changed_mounts(view, old, new) if old else _abandoned_volumes(view, new)
         yield from (Hazard(HazardCode.HIDDEN, text) for text in texts)
 
@@ -174,25 +174,31 @@ def unnamed_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for each volume of an image that is deleted with a task that ends."""
     stopped = [name for name, spec in proposal.specs.items() if spec.replicas == 0]
     for service in (*_restarted(view, proposal), *services_named(view, [*proposal.removed, *stopped])):
-        tasks = _running(view, service)
-        if not tasks or is_sidecar(service):  # a sidecar may have the volumes of its main task
-            continue
-        name = service.spec.name
-        container = tasks[0].status.container
-        declared = set(map(normpath, container.image_volumes if container else ()))
-        new_targets = _targets(Service(spec=proposal.specs.get(name, service.spec)))
-        for path in sorted(declared - new_targets):
-            yield Hazard(
-                HazardCode.UNNAMED_VOLUME,
-                f"the data of {name} in {path} is lost with each task, because its image declares a volume there "
-                "that has no name: to keep it, mount a named volume at this path",
-            )
-        for path in sorted(declared & (new_targets - _targets(service))):
-            yield Hazard(
-                HazardCode.UNNAMED_VOLUME,
-                f"the new mount of {name} at {path} does not get the present data, which is in a volume without a "
-                "name and ends with its task",
-            )
+        yield from _unnamed_volumes_of(view, service, proposal.specs.get(service.spec.name, service.spec))
+    for old, new in promotions(view, proposal):
+        yield from _unnamed_volumes_of(view, old, new.spec)
+
+
+def _unnamed_volumes_of(view: View, service: Service, new_spec: ServiceSpec) -> Iterator[Hazard]:
+    tasks = _running(view, service)
+    if not tasks or is_sidecar(service):  # a sidecar may have the volumes of its main task
+        return
+    name = service.spec.name
+    container = tasks[0].status.container
+    declared = set(map(normpath, container.image_volumes if container else ()))
+    new_targets = _targets(Service(spec=new_spec))
+    for path in sorted(declared - new_targets):
+        yield Hazard(
+            HazardCode.UNNAMED_VOLUME,
+            f"the data of {name} in {path} is lost with each task, because its image declares a volume there "
+            "that has no name: to keep it, mount a named volume at this path",
+        )
+    for path in sorted(declared & (new_targets - _targets(service))):
+        yield Hazard(
+            HazardCode.UNNAMED_VOLUME,
+            f"the new mount of {name} at {path} does not get the present data, which is in a volume without a "
+            "name and ends with its task",
+        )
 
 
 def rebalances(view: View, proposal: Proposal) -> Iterator[Hazard]:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.model import HostPath, Volume, VolumeAction, VolumeCommand
+from core.model import CopyKind, HostPath, Node, Volume, VolumeAction, VolumeCommand, VolumeCopy
 from core.settings.hazards import HazardCode
 from core.settings.volumes import Policy, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
@@ -12,8 +12,7 @@ from manager.queries.bindings import default_policy, policy_of, present, size_of
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
 from manager.state.store import View
-from manager.storage.volumes import partners
-from manager.storage.volumes.advice import time_of
+from manager.storage.volumes import advice, partners
 
 _MAX_SLOTS = 100
 """The volumes of a service's further slots are not judged."""
@@ -122,8 +121,49 @@ def _deletion(view: View, name: str, volume: Volume | None) -> Iterator[Hazard]:
         return
     backup = "No backup of it is known"
     if volume is not None and volume.backup.data_at:
-        backup = f"Its last backup is of {time_of(volume.backup.data_at)}"
+        backup = f"Its last backup is of {advice.time_of(volume.backup.data_at)}"
     yield Hazard(HazardCode.DELETED, f"this deletes the data of volume {name} on {hosts}. {backup}")
+
+
+def removed_copies(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for command in proposal.volume_commands:
+        if command.action is not VolumeAction.REMOVE:
+            continue
+        volume = _volume_of(view, command)
+        for node, copy in advice.copies_of(view, volume.spec.name if volume else command.name):
+            if copy.id == command.copy_id and node.id == command.node:
+                yield from _deletion_of_copy(view, volume, node, copy)
+
+
+def _deletion_of_copy(view: View, volume: Volume | None, node: Node, copy: VolumeCopy) -> Iterator[Hazard]:
+    """Yield nothing for a mirror or an incomplete copy, which only repeat the volume's data."""
+    place = f"volume {copy.name} on {hostname_of(node)}"
+    if copy.kind is CopyKind.SET_ASIDE:
+        message = f"this deletes the earlier data of {place}, which was set aside at {advice.time_of(copy.at)}"
+        yield Hazard(HazardCode.DELETED, message)
+    elif copy.kind is CopyKind.STANDBY:
+        message = f"this deletes the standby copy of {place}, with the data of {advice.time_of(copy.at)}"
+        if volume is None or advice.obstacle_of(view, volume) in (advice.DOWN, advice.REMOVED, advice.LOST):
+            message += ". The volume itself is not available, so this may be its last copy"
+        yield Hazard(HazardCode.DELETED, message)
+
+
+def refusal_of_local_removal(view: View, node_id: str, name: str) -> Hazard | None:
+    """Return the refusal of `docker volume rm` on a node, whose client cannot show a warning.
+
+    The engine allows the removal while no container exists, as during a restart or with 0 replicas.
+    """
+    volume = view.named(Volume, name)
+    if volume is None or volume.node_id != node_id or not volume.has_data:
+        return None
+    users = ", ".join(service.spec.name for service in users_of(view, name))
+    if not users or policy_of(view, volume.labels) is Policy.ANY:
+        return None
+    return Hazard(
+        HazardCode.DELETED,
+        f"volume is in use by {users}, whose next task would start without the data of {name}",
+        "Remove it from the services first, or add --force",
+    )
 
 
 def _replaces_data(volume: Volume, command: VolumeCommand) -> bool:

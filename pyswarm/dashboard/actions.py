@@ -111,7 +111,9 @@ def _plan_for_stack(stack: str, releases: Sequence[api.Release], action: str, va
         raise FailedPrecondition("somebody has deployed the stack in the meantime. Look at its releases and try again")
     if action == "cancel":
         effect = f"Ends release {shown}, stops a migration that runs, and restores the services that it has changed."
-        return Plan(("stack", "cancel", stack), effect, is_risky=True, flags=_DETACH)
+        return Plan(
+            ("stack", "cancel", stack), effect, is_risky=True, flags=_DETACH, proposal={"CancelledStack": stack}
+        )
     numbers = [str(release["Number"]) for release in releases if release.get("Restorable")]
     if value and value not in numbers:
         raise InvalidArgument(f"give one of the releases whose settings are kept: {', '.join(numbers) or 'none'}")
@@ -210,7 +212,8 @@ def _promote(cluster: Cluster, service: api.Service, value: str) -> Plan:
     if not service.get("Canary"):
         raise FailedPrecondition("the service has no canary any more")
     effect = f"Skips the remaining steps: new tasks replace all old ones. {errors_text(service['Canary'])}"
-    return Plan(("service", "promote", service["Spec"]["Name"]), effect, flags=_DETACH)
+    command = ("service", "promote", service["Spec"]["Name"])
+    return Plan(command, effect, flags=_DETACH, proposal={"Promoted": [service["ID"]]})
 
 
 def _rebalance(cluster: Cluster, service: api.Service, value: str) -> Plan:

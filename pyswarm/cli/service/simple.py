@@ -84,6 +84,7 @@ def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
         raise click.ClickException(
             f"the daemon at {client.host} runs a version of pyswarm without canaries: update and restart the daemon"
         )
+    check_change(client, {"Promoted": [current["ID"]]}, print_once)
     client.post(f"/pyswarm/services/{current['ID']}/promote")
     click.echo(service)
     follow_change(client, current, service, detach, quiet)

@@ -35,9 +35,10 @@ def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy:
 
     def delete(name: str) -> None:
         before = find_volume(client, name)
-        if not copy:
-            check_change(client, {"Volumes": [{"Name": name, "Action": "remove"}]}, print_once)
-        client.delete(path_to(VOLUMES, name), {"force": force, "node": resolve_node(client, node), "copy": copy})
+        node_ref = resolve_node(client, node)
+        body = {"Node": node_ref, "Copy": copy}
+        check_change(client, {"Volumes": [{"Name": name, "Action": "remove", "Body": body}]}, print_once)
+        client.delete(path_to(VOLUMES, name), {"force": force, "node": node_ref, "copy": copy})
         wait_for_volume(client, name, partial(removal_report, name))
         if copy:
             print_text(f"Deleted the copy {copy} of {name} on {node}.")

@@ -97,6 +97,7 @@ def _changes(
 def cancel_release(client: Client, stack: str, options: DeployOptions, reporter: Reporter) -> None:
     """End the stack's running release, and revert it. Raise ReleaseFailed if the wait shows that the revert fails."""
     require_releases(options, "stack cancel")
+    check_change(client, {"CancelledStack": stack}, reporter.warn_once)
     release = client.post(ApiPath[api.Release](path_of(stack, "cancel")))
     reporter.info(f"Cancelling release {release['Number']} of {stack}")
     if options.wait:

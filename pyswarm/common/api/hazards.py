@@ -34,6 +34,8 @@ class Proposal(TypedDict, total=False):
     Removed: Sequence[str]
     Restarted: Sequence[str]
     Rebalanced: Sequence[str]
+    Promoted: Sequence[str]
+    CancelledStack: str
     Deployment: Deployment
     ShareData: bool
     UpdatedSecret: str

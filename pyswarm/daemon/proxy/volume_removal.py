@@ -7,9 +7,10 @@ import aiohttp
 from aiohttp import web
 
 from core.model import Volume
+from manager.hazards.volumes import refusal_of_local_removal
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.forwarding import Headers, forwarded_headers
-from pyswarm.daemon.http.request import engine_of, node_of
+from pyswarm.daemon.http.request import engine_of, flag, node_of
 from pyswarm.daemon.node_api import NodeApi
 from worker.engine_calls.local_engine import EngineGone
 
@@ -29,11 +30,21 @@ def removed_volume(method: str, path: str) -> str | None:
 
 async def remove_volumes(request: web.Request, path: str, headers: Headers, name: str) -> web.Response:
     """Return the engine's response. Like the engine, finish the removal even if the client disconnects."""
+    if name and not flag(request, "force"):
+        _check_not_needed(node_of(request), name)
     body = await request.read() or None
     response = await asyncio.shield(asyncio.create_task(_remove(request, path, headers, body, name)))
     if response.status == 404 and (advice := _advice(node_of(request), name)):
         raise ApiError(404, f"get {name}: no such volume on this node; {advice}")
     return response
+
+
+def _check_not_needed(node: NodeApi, name: str) -> None:
+    """Raise ApiError if a service needs the volume's data. A worker does not know the services, and refuses nothing."""
+    view = node.view()
+    hazard = refusal_of_local_removal(view, node.status().node_id, name) if view is not None else None
+    if hazard is not None:
+        raise ApiError(409, f"remove {name}: {hazard.message}. {hazard.refusal}")
 
 
 async def _remove(request: web.Request, path: str, headers: Headers, body: bytes | None, name: str) -> web.Response:

@@ -39,6 +39,8 @@ _CHANGES = (
     "Removed",
     "Restarted",
     "Rebalanced",
+    "Promoted",
+    "CancelledStack",
     "UpdatedSecret",
     "UpdatedConfig",
     "Volumes",
@@ -69,9 +71,11 @@ def read_proposal(view: View, body: object) -> Proposal:
         removed=_service_names(view, fields.texts("Removed")),
         restarted=[*_service_names(view, fields.texts("Restarted")), *_users_of_new_data(view, fields)],
         rebalanced=_service_names(view, fields.texts("Rebalanced")),
+        promoted=_service_names(view, fields.texts("Promoted")),
+        cancelled_stack=fields.text("CancelledStack"),
         deployment=_read_deployment(fields.child("Deployment")),
         shares_data=fields.flag("ShareData"),
-        volume_commands=[_read_volume_command(item) for item in fields.children("Volumes")],
+        volume_commands=[_read_volume_command(view, item) for item in fields.children("Volumes")],
         adopted_paths={path: node for path, node in homes.items() if node is not None},
         updated_node=updated_node,
         removed_node=_find(view, Node, fields.text("RemovedNode")),
@@ -105,11 +109,13 @@ def _read_deployment(fields: Fields | None) -> Deployment | None:
     )
 
 
-def _read_volume_command(fields: Fields) -> VolumeCommand:
+def _read_volume_command(view: View, fields: Fields) -> VolumeCommand:
     action = fields.choice("Action", _ACTIONS, VolumeAction.UPDATE)
-    if action is VolumeAction.REMOVE:
-        return VolumeCommand(action, fields.text("Name"))
-    return read_command(action, fields.text("Name"), fields.value("Body"))
+    if action is not VolumeAction.REMOVE:
+        return read_command(action, fields.text("Name"), fields.value("Body"))
+    body = fields.child("Body") or Fields({})
+    node = _find(view, Node, body.text("Node")) or Node()
+    return VolumeCommand(action, fields.text("Name"), node=node.id, copy_id=body.text("Copy"))
 
 
 def _users_of_new_data(view: View, fields: Fields) -> Iterator[str]:

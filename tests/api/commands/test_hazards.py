@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition
-from core.model import LocalVolume, Release, Volume, VolumeAction, VolumeCommand
+from core.model import CopyKind, LocalVolume, NodeState, Release, Volume, VolumeAction, VolumeCommand, VolumeCopy
 from manager.queries.tasks import is_live
 from tests.support.memory.volume_agents import VolumeAgents
 
@@ -172,6 +172,54 @@ async def test_command_warns_before_its_change_is_stored(pyswarm, shop, cluster,
     result = await pyswarm.run(*line.split())
     assert result.stderr.startswith(f"WARNING: {warning}")
     assert "the store is closed" in result.stderr
+
+
+async def test_removal_of_a_copy_says_which_data_it_deletes(pyswarm, shop, agents, cluster, monkeypatch):
+    async def refuse(command):
+        raise FailedPrecondition("the store is closed")
+
+    async def warning(copy):
+        result = await pyswarm.run("volume", "rm", "shop_data", "--node=w2", f"--copy={copy}")
+        assert "the store is closed" in result.stderr
+        return result.stderr
+
+    kinds = {"old": CopyKind.SET_ASIDE, "standby": CopyKind.STANDBY, "mirror": CopyKind.MIRROR}
+    copies = tuple(VolumeCopy("shop_data", name, kind, at=cluster.clock.now()) for name, kind in kinds.items())
+    await agents.report("w2", copies=copies)
+    monkeypatch.setattr(cluster.control, "command_volume", refuse)
+    assert (await warning("old")).startswith("WARNING: this deletes the earlier data of volume shop_data on w2")
+    assert "WARNING" not in await warning("mirror")
+    assert (await warning("standby")).startswith("WARNING: this deletes the standby copy of volume shop_data on w2")
+    assert "last copy" not in await warning("standby")
+    await agents.set_state("w1", NodeState.DOWN)
+    assert "this may be its last copy" in await warning("standby")
+
+
+async def test_docker_volume_rm_is_refused_on_the_home_while_a_service_needs_it(
+    session, shop, pyswarm, cluster, node, engine
+):
+    async def remove(query=""):
+        engine.asked.clear()
+        response = await session.delete(f"http://d/volumes/shop_data{query}")
+        assert (response.status == 409) == (engine.asked == [])
+        return await response.text()
+
+    await pyswarm("service", "scale", "-d", "shop_db=0")
+    assert "in use" not in await remove(), "this node is not the home"
+    await cluster.write(lambda tx: tx.change(tx.named(Volume, "shop_data"), node_id=node.status().node_id))
+    assert "volume is in use by shop_db, whose next task would start without the data" in await remove()
+    assert "in use" not in await remove("?force=1")
+    await pyswarm("service", "rm", "shop_db")
+    assert "in use" not in await remove()
+
+
+async def test_promotion_warns_of_the_data_that_only_the_old_tasks_have(pyswarm, shop):
+    flags = ("-d", "--no-resolve-image")
+    canary = ("--route=a.test:80", "--canary-steps=10", "--constraint=node.role==worker")
+    await pyswarm("service", "create", *flags, *canary, "--name=web", "--mount=src=shop_data,dst=/d,ro", "old")
+    await pyswarm("service", "update", *flags, "--mount-rm=/d", "web")
+    promoted = await pyswarm("service", "promote", "-d", "web")
+    assert promoted.stderr.startswith("WARNING: volume shop_data is no longer mounted by web")
 
 
 async def test_leave_names_the_node_s_data_first(pyswarm, node, cluster):

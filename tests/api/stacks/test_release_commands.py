@@ -162,7 +162,9 @@ async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Sho
     for arguments in (("explain", "shop"), ("plan", *shop.command[2:])):
         assert "note: release 2 is still running" in (await shop.pyswarm.run("stack", *arguments)).stderr
     task = await shop.migration()
-    assert "Release 2 was cancelled" in (await shop.pyswarm("stack", "cancel", "shop")).stdout
+    cancelled = await shop.pyswarm("stack", "cancel", "shop")
+    assert cancelled.stderr.startswith("WARNING: this stops shop_migrate while it runs.")
+    assert "Release 2 was cancelled" in cancelled.stdout
     assert (shop.cluster.tasks[task.id].status.state, shop.image()) == (TaskState.SHUTDOWN, "app:1")
     assert "no release of shop is in progress" in (await shop.pyswarm.run("stack", "cancel", "shop")).stderr
 

@@ -11,6 +11,8 @@ from core.model import BackupSnapshot, NodeState, TaskState, VolumeAction, Volum
 from core.settings.labels import STACK
 from core.settings.releases import Cause, State
 from core.settings.volumes import BACKUP_ON_MIGRATION
+from manager.hazards.judge import hazards_of
+from manager.hazards.proposal import Proposal
 from manager.queries.releases import restore_commands
 from manager.state.store.level import TooNew
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
@@ -220,3 +222,20 @@ def test_restored_volume_without_a_service_is_backed_up_with_the_new_plan():
     assert list(job.labels.values()) == [YEARLY]
     stack.end_backup("lost")
     assert stack.version() == 2
+
+
+def test_cancellation_names_the_migration_and_the_command_that_restores():
+    def warnings():
+        return [hazard.message for hazard in hazards_of(stack.store, Proposal(cancelled_stack="shop"))]
+
+    stack = Stack()
+    stack.send(2, server("api", "api:1", after="migrate"))
+    assert warnings() == [], "the migration of the release before is not meant"
+    stack.end_backup()
+    stack.follow()
+    (running,) = warnings()
+    assert running.startswith("this stops migrate while it runs")
+    assert running.endswith("run `pyswarm volume restore data --target offsite --from abcd`")
+    stack.report(stack.only_task(stack.named("migrate")).id, TaskState.COMPLETE)
+    (completed,) = warnings()
+    assert "the earlier version will run on the migrated data" in completed

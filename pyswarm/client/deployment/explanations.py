@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.progress.stack import ServiceProgress
-from pyswarm.client.texts.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
+from pyswarm.client.texts.findings import NOTE, VOLUME, attention, findings_of, indented, lines_of, problems_in
 from pyswarm.client.texts.reasons import reasons
 from pyswarm.common import api
 
@@ -33,7 +33,8 @@ def problem_lines(findings: Sequence[api.Finding], explanation: api.Explanation 
     """Return the lines for all findings but the notes."""
     shown = [item for item in findings if item["Severity"] != NOTE]
     if shown and all(item["Kind"] == VOLUME for item in shown) and any(item["Kind"] == "running" for item in findings):
-        return [f"its tasks run, {attention(shown)}", *indented(item["Message"] for item in shown)]
+        lines = (line for item in shown for line in lines_of(item))
+        return [f"its tasks run, {attention(shown)}", *indented(lines)]
     return reasons(shown, explanation)
 
 

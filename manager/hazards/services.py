@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
 from core.model import Node, Service, ServiceMode, ServiceSpec, Task
-from core.settings.hazards import HazardCode
+from core.settings.hazards import HazardCode, on_unnamed_volume
 from core.settings.paths import SHARED
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
@@ -188,11 +188,7 @@ def _unnamed_volumes_of(view: View, service: Service, new_spec: ServiceSpec) -> 
     declared = set(map(normpath, container.image_volumes if container else ()))
     new_targets = _targets(Service(spec=new_spec))
     for path in sorted(declared - new_targets):
-        yield Hazard(
-            HazardCode.UNNAMED_VOLUME,
-            f"the data of {name} in {path} is lost with each task, because its image declares a volume there "
-            "that has no name: to keep it, mount a named volume at this path",
-        )
+        yield Hazard(HazardCode.UNNAMED_VOLUME, on_unnamed_volume(name, path))
     for path in sorted(declared & (new_targets - _targets(service))):
         yield Hazard(
             HazardCode.UNNAMED_VOLUME,

@@ -4,15 +4,13 @@ from collections.abc import Iterator
 
 from core.model import Mount, MountType, Release, Service, Volume
 from core.model.releases import Origin
-from core.settings.hazards import HazardCode
+from core.settings.hazards import SHARE_DATA, HazardCode, on_foreign_volume
 from core.settings.labels import STACK
 from core.settings.releases import State
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.queries.data import written_data
 from manager.queries.releases import releases_of, services_of
 from manager.state.store import View
-
-SHARE_DATA = "To deploy anyway, add --share-data"
 
 
 def left_over(view: View, proposal: Proposal) -> list[str]:
@@ -125,10 +123,7 @@ def foreign_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
     owners = _defining_stacks(list(view.services())) if defined else {}
     for name in sorted(defined & owners.keys()):
         if others := owners[name] - {deployment.stack}:
-            message = (
-                f"the stack {min(others)} mounts the volume {name} too, so both would use the same data: choose "
-                "another name, or write `external: true` to share it"
-            )
+            message = on_foreign_volume(min(others), name)
             is_refused = deployment.is_safe and not proposal.shares_data and deployment.stack not in owners[name]
             yield Hazard(HazardCode.FOREIGN_VOLUME, message, SHARE_DATA if is_refused else "", volume=name)
 

@@ -6,12 +6,12 @@ from typing import NamedTuple
 from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition
 from core.model import Service, ServiceMode, ServiceSpec, Volume
-from core.settings.hazards import HazardCode
+from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
 from core.settings.volumes import Sharing, settings_of
 from manager.hazards.databases import holds_database
 from manager.hazards.proposal import Hazard, Proposal, service_changes
-from manager.hazards.stacks import SHARE_DATA, left_over
+from manager.hazards.stacks import left_over
 from manager.queries.bindings import size_of, tasks_using, users_of
 from manager.queries.data import DataMount, data_mounts, written_data
 from manager.queries.mounts import mounted_by

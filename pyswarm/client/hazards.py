@@ -2,9 +2,11 @@
 
 from collections.abc import Callable, Sequence
 
+from core.levels import LEVEL_0_5
 from core.settings.releases import Action
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if, unless_not_found
+from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if
+from pyswarm.client.older_hazards import hazards_in_client
 from pyswarm.common import api
 
 HAZARDS = ApiPath[list[api.Hazard]]("/pyswarm/hazards")
@@ -13,13 +15,17 @@ _UNKNOWN_ROUTE = (NOT_FOUND, FORBIDDEN)
 
 
 def hazards_of(client: Client, proposal: api.Proposal) -> list[api.Hazard]:
-    """Return the hazards of a change; none if the daemon is too old to judge it."""
+    """Return the hazards of a change. If the daemon is too old to judge it, return the few that the client finds."""
     try:
         return client.post(HAZARDS, proposal)
     except ApiError as error:
-        if error.status not in _UNKNOWN_ROUTE:
+        if not _is_too_old(client, error):
             raise
-        return []
+    return hazards_in_client(client, proposal)
+
+
+def _is_too_old(client: Client, error: ApiError) -> bool:
+    return error.status in _UNKNOWN_ROUTE and client.feature_level() < LEVEL_0_5
 
 
 def check_change(client: Client, proposal: api.Proposal, warn: Callable[[str], None]) -> None:
@@ -29,8 +35,8 @@ def check_change(client: Client, proposal: api.Proposal, warn: Callable[[str], N
 
 def check_leaving(client: Client, warn: Callable[[str], None]) -> None:
     """Report what it means for data if the daemon's node leaves its cluster."""
-    path = ApiPath[list[api.Hazard]](f"{HAZARDS}/leave")
-    report(unless_not_found(lambda: client.get(path)) or (), warn)
+    if client.feature_level() >= LEVEL_0_5:
+        report(client.get(ApiPath[list[api.Hazard]](f"{HAZARDS}/leave")), warn)
 
 
 def report(hazards: Sequence[api.Hazard], warn: Callable[[str], None]) -> None:

@@ -24,7 +24,7 @@ def check_data(client: Client, desired: DesiredStack, options: DeployOptions, re
     """Report the managers' warnings, and raise OperationFailed for their refusals. Change nothing."""
     if any(map(named_volumes, desired.services)) and client.feature_level() < LEVEL_0_5:
         reporter.warn_once(
-            "WARNING: the daemon is too old to check whether this deployment shares or hides data: run "
+            "WARNING: the daemon is too old for most checks of whether this deployment shares or hides data: run "
             "`pyswarm node upgrade`"
         )
     files = desired.source

@@ -5,8 +5,18 @@ from dataclasses import replace
 
 import pytest
 
-from core.errors import FailedPrecondition
-from core.model import CopyKind, LocalVolume, NodeState, Release, Volume, VolumeAction, VolumeCommand, VolumeCopy
+from core.errors import FailedPrecondition, NotFound, PermissionDenied
+from core.model import (
+    ContainerStatus,
+    CopyKind,
+    LocalVolume,
+    NodeState,
+    Release,
+    Volume,
+    VolumeAction,
+    VolumeCommand,
+    VolumeCopy,
+)
 from manager.queries.tasks import is_live
 from tests.support.memory.volume_agents import VolumeAgents
 
@@ -314,10 +324,45 @@ async def test_cluster_with_an_earlier_manager_stores_no_origin(stack, cluster):
     assert [release.options.origin for release in cluster.store.all(Release)] == [None]
 
 
+def without_the_route(monkeypatch, level, error=NotFound):
+    def refuse(*_):
+        raise error("no such route")
+
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", level)
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.hazards.hazards_of", refuse)
+
+
+@pytest.mark.parametrize("error", [NotFound, PermissionDenied])
+async def test_failed_check_on_a_new_daemon_ends_the_command(shop, pyswarm, cluster, monkeypatch, error):
+    without_the_route(monkeypatch, 7, error)
+    assert "no such route" in (await pyswarm.run("service", "rm", "shop_db")).stderr
+    assert names(cluster) == ["shop_db"]
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+async def test_foreign_and_unnamed_volumes_are_checked_with_old_and_new_daemons(
+    stack, shop, pyswarm, cluster, monkeypatch, is_old
+):
+    if is_old:
+        without_the_route(monkeypatch, 6)
+    blog = ("stack", "deploy", *FLAGS, "--release-policy=safe", "-c-", "blog")
+    foreign = "services: {web: {image: nginx, volumes: ['data:/d']}}\nvolumes: {data: {name: shop_data}}"
+    refused = await pyswarm.run(*blog, stdin=foreign)
+    assert "volumes.data.name: the stack shop mounts the volume shop_data too" in refused.stderr
+    assert names(cluster) == ["shop_db"]
+    assert "WARNING: the stack shop mounts" in (await pyswarm(*blog, "--share-data", stdin=foreign)).stderr
+
+    task = next(task for task in cluster.store.tasks() if task.service_name == "shop_db")
+    status = replace(task.status, container=ContainerStatus(image_volumes=("/data/", "/cache")))
+    await cluster.write(lambda tx: tx.change(task, status=status))
+    updated = await stack("deploy", SHOP.replace(":16", ":17"))
+    assert "the data of shop_db in /cache is lost with each task" in updated.stderr
+    assert "in /data is lost" not in updated.stderr
+
+
 async def test_daemon_of_0_4_is_named_as_too_old_and_still_explains_a_drain(stack, shop, pyswarm, monkeypatch):
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 6)
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.hazards.hazards_of", lambda *_: [])
-    assert "the daemon is too old to check" in (await stack("plan", SHOP)).stderr
+    without_the_route(monkeypatch, 6)
+    assert "the daemon is too old for most checks" in (await stack("plan", SHOP)).stderr
     drained = await pyswarm("node", "update", "--availability=drain", "w1")
     assert "volume shop_data stays on w1, so the tasks of shop_db stop" in drained.stderr
 

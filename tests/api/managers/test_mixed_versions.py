@@ -14,6 +14,7 @@ from tests.support.servers.versions import (
     RELEASE_0_1,
     RELEASE_0_2,
     RELEASE_0_3,
+    RELEASE_0_4,
     RELEASES,
     Daemon,
     Release,
@@ -133,6 +134,19 @@ def test_command_waits_for_a_service_on_a_daemon_of_0_3(tmp_path: Path) -> None:
         created = old.pyswarm("service", "create", *flags, "busybox")
         assert ("2 out of 2 tasks" in created, "converged" in created) == (True, True), created
         assert "cannot list findings: update pyswarm" in old.pyswarm("explain", check=False)
+
+
+@pytest.mark.nightly
+def test_volume_of_another_stack_is_refused_on_a_daemon_of_0_4(tmp_path: Path) -> None:
+    file = tmp_path / "compose.yml"
+    file.write_text("services: {db: {image: postgres, volumes: ['data:/d']}}\nvolumes: {data: {name: data}}")
+    deploy = ("stack", "deploy", "--detach", "--resolve-image=never", "--release-policy=safe", f"-c={file}")
+    with daemons(tmp_path, old=unpack(RELEASE_0_4, tmp_path / "source")) as (old,):
+        old.init()
+        old.source = PROJECT  # for the commands
+        old.pyswarm(*deploy, "shop")
+        wait_for("the service exists", lambda: "shop_db" in old.pyswarm("service", "ls"))
+        assert "volumes.data.name: the stack shop mounts the volume" in old.pyswarm(*deploy, "blog", check=False)
 
 
 def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path: Path, released: Path) -> None:

@@ -89,6 +89,8 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.requests.append(request)
         if path == "/_ping":
             self._respond(200, b"" if self.command == "HEAD" else b"OK")
+        elif path.startswith("/pyswarm/hazards"):
+            self._respond(200, b"[]")
         elif (response := f"{self.command} {path}") in self.server.responses:
             value = self.server.responses[response]
             self._respond(200, value if isinstance(value, bytes) else json.dumps(value).encode())

@@ -3,6 +3,9 @@
 A copy has the node's certificate, so only the hardware tells the machines apart. A second machine waits until the node
 is down, and then continues it. If the first machine keeps sending heartbeats instead, the second is a clone. The clone
 stores this result itself (pyswarm.daemon.node.clones), so it also stays out while the first machine is off.
+
+A node before version 0.5.0 names no hardware, so it looks like a second machine after a change of its address. It waits
+just as long, but the node is not marked as down meanwhile, and so keeps its tasks.
 """
 
 from collections.abc import Mapping
@@ -55,7 +58,9 @@ class Clones:
         if _was_refused(node, machine) or (session is not None and self._runs_beside(session, machine, now)):
             self._record(node, machine, now)
             raise AlreadyExists(f"this machine is a clone of node {name}, which has the address {first.addr}")
-        if node.status.state is not NodeState.DOWN or self._liveness.is_alive(node_id):
+        is_down = node.status.state is NodeState.DOWN and not self._liveness.is_alive(node_id)
+        has_moved = not first.id and self._liveness.postpone(node_id, now)
+        if not (is_down or has_moved):
             raise FailedPrecondition(
                 f"node {name} is on another machine, at {first.addr}: this machine can continue it once that is down"
             )

@@ -27,6 +27,8 @@ class Liveness:
         self.timing = timing
         self._deadlines: dict[str, int] = {}
         self._suspects: set[str] = set()
+        self._postponed: dict[str, int] = {}
+        """The time (ns) that `postpone` has added to each node's present deadline."""
         self._expected: set[str] = set()
         """Nodes that have not connected to this new leader yet. They have a common deadline."""
         self._expected_until = 0
@@ -71,6 +73,7 @@ class Liveness:
 
     def registered(self, node_id: str, now: int) -> None:
         """Set the deadline of the first heartbeat, which may come late if many nodes register together."""
+        self._postponed.pop(node_id, None)
         self._deadlines[node_id] = now + self.timing.jitter + self.timing.heartbeat_limit
 
     def not_registered(self, node_id: str, now: int, has_session: bool) -> None:
@@ -89,8 +92,18 @@ class Liveness:
             self._deadlines[node_id] += self.timing.jitter
             self._suspects.add(node_id)
 
+    def postpone(self, node_id: str, now: int) -> bool:
+        """Extend the deadline once, by the time for another call. Return whether the original deadline has passed."""
+        if node_id not in self._deadlines:
+            return False
+        if node_id not in self._postponed:
+            self._postponed[node_id] = self.timing.retry_limit
+            self._deadlines[node_id] += self.timing.retry_limit
+        return now >= self._deadlines[node_id] - self._postponed[node_id]
+
     def forget(self, node_id: str) -> None:
         """Stop tracking a node that is recorded as down or removed."""
+        self._postponed.pop(node_id, None)
         self._deadlines.pop(node_id, None)
         self._expected.discard(node_id)
         self._suspects.discard(node_id)
@@ -132,6 +145,7 @@ class Liveness:
         self._expected_until += duration
 
     def _connected(self, node_id: str, now: int) -> None:
+        self._postponed.pop(node_id, None)
         if node_id in self._expected:
             self._expected.discard(node_id)
             earliest = self._earliest if len(self._expected) <= self._few else self._expected_until

@@ -85,6 +85,31 @@ async def test_same_machine_may_change_its_address_at_once(world):
     assert world.node.status.addr == "192.0.2.2"
 
 
+@pytest.mark.parametrize("is_closed", [False, True])
+async def test_earlier_version_continues_at_a_new_address_without_going_down(world, is_closed):
+    term, session = await world.register(FIRST._replace(id=""))
+    if is_closed:
+        term.session_ended(session)
+    due = term.liveness.next_deadline()
+    for step in (0, due - world.clock.now() - 1):
+        world.clock.advance(step)
+        with pytest.raises(FailedPrecondition):
+            await world.register(SECOND_MACHINE._replace(id=""))
+    world.clock.advance(1)
+    assert term.liveness.take_overdue(world.clock.now()) == []
+    await world.register(SECOND_MACHINE._replace(id=""))
+    assert (world.node.status.state, world.node.status.addr) == (NodeState.READY, "192.0.2.2")
+
+
+async def test_calls_from_another_address_postpone_the_deadline_only_once(world):
+    term, _ = await world.register(FIRST._replace(id=""))
+    due = term.liveness.next_deadline()
+    for _ in range(3):
+        with pytest.raises(FailedPrecondition):
+            await world.register(SECOND_MACHINE._replace(id=""))
+    assert term.liveness.next_deadline() == due + term.liveness.timing.retry_limit
+
+
 async def test_new_hardware_continues_a_node_that_is_down_despite_a_late_heartbeat(world):
     term, session = await world.register(FIRST)
     for _ in range(2):

@@ -30,7 +30,7 @@ from core.units import format_size
 from manager.control import secrets_and_configs
 from manager.control.networks import create_network
 from manager.control.references import version_with
-from manager.control.releases.backups import advance_backups
+from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.expiry import next_expiry
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
@@ -171,10 +171,13 @@ def _store_release(
         set_expiry(tx, stack, expiry)
         return ReleaseResult(Outcome.UNCHANGED, None, objects, skipped)
     if (size := len(dump(release))) > MAX_SIZE:
-        raise ResourceExhausted(
+        reason = (
             f"the specs of stack {stack} have {format_size(size)} after compression, and a release can have "
             f"{format_size(MAX_SIZE)}: split the stack, or move large values into configs"
         )
+        if release.backups:  # after ResourceExhausted, the client would migrate without them
+            raise BackupFailed(tx, release.backups[0].volume, f"this needs a release, but {reason}")
+        raise ResourceExhausted(reason)
     if active is not None:
         message = f"release {release.number} has superseded it"
         supersede(tx, active, ReleaseCause(Cause.SUPERSEDED, message, release=release.number))

@@ -270,15 +270,32 @@ async def test_deploy_waits_for_a_leader_before_it_sends_the_release(shop: Shop)
     assert shop.image() == "app:2"
 
 
-async def test_stack_that_is_too_large_for_a_release_is_deployed_directly_with_a_warning(shop: Shop):
+def large_services() -> dict[str, object]:
     random = Random(0)
-    services = {
+    return {
         f"s{n}": {"image": "app", "labels": {"data": b64encode(random.randbytes(50_000)).decode()}} for n in range(20)
     }
-    shop.file.write_text(json.dumps({"services": services}))
+
+
+async def test_stack_that_is_too_large_for_a_release_is_deployed_directly_with_a_warning(shop: Shop):
+    shop.file.write_text(json.dumps({"services": large_services()}))
     done = await shop.pyswarm(*shop.command, "--detach")
     assert "changes the services one by one" in done.stderr
     assert len(shop.cluster.services) == 22
+
+
+async def test_stack_that_is_too_large_for_a_release_does_not_migrate_without_its_backup(shop: Shop):
+    await run_database(shop.cluster, Mount(source="data", target="/data"))
+    await shop.pyswarm("volume", "update", "data", "--backup=nas", "--backup-on-migration=true")
+    shop.write(2, migrates=True, volumes=["data:/data:ro"])
+    services = json.loads(shop.file.read_text())["services"] | large_services()
+    shop.file.write_text(json.dumps({"services": services, "volumes": {"data": {"external": True}}}))
+    for verb in ("plan", "deploy"):
+        refused = await shop.pyswarm.run("stack", verb, *shop.command[2:])
+        assert "cannot back up volume data before the migration: this needs a release" in refused.stderr
+        assert (refused.exit, len(shop.cluster.services)) == (1, 3)
+    await shop.pyswarm("volume", "update", "data", "--backup-on-migration=false")
+    assert "one by one" in (await shop.pyswarm(*shop.command, "--detach")).stderr
 
 
 @pytest.mark.usefixtures("without_releases")

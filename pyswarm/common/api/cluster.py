@@ -105,6 +105,7 @@ class Node(Meta):
     ManagerStatus: NotRequired[ManagerStatus]
     Tunnel: NotRequired[Tunnel]
     PortTakeovers: NotRequired[list[PortTakeover]]
+    Clones: NotRequired[list[str]]
 
 
 Peer = TypedDict("Peer", {"NodeID": str, "Addr": str})

@@ -61,6 +61,12 @@ class LeaderCollector(Collector):
         for node, name in self._nodes:
             up.add_metric([node.id, name], node.status.state is not NodeState.DOWN)
         yield up
+        text = "Machines with a copy of the node's disk that the leader refuses; only for nodes that have some"
+        clones = GaugeMetricFamily("swarm_node_clones", text, labels=["node_id", "node_name"])
+        for node, name in self._nodes:
+            if node.clones:
+                clones.add_metric([node.id, name], len(node.clones))
+        yield clones
         text = "Nodes that this node's encrypted networks do not reach, and that are not down"
         unreachable = GaugeMetricFamily("swarm_node_unreachable_peers", text, labels=["node_id", "node_name"])
         for node, name in self._nodes:

@@ -17,6 +17,12 @@ groups:
         annotations:
           summary: "node {{ $labels.node_name }} is down; see `pyswarm node inspect --pretty {{ $labels.node_id }}`"
 
+      - alert: SwarmNodeCloned
+        expr: max by (node_id, node_name) (max_over_time(swarm_node_clones[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a clone of node {{ $labels.node_name }} tries to connect; `pyswarm status` shows its address"
+
       - alert: SwarmWithoutLeader
         expr: absent(swarm_manager_leader == 1)
         for: 1m

@@ -132,6 +132,18 @@ async def test_repeated_failures_take_one_line(pyswarm: PyswarmCli, cluster: Mem
     assert [re.match(r"\S+ [\d:]{8} - [\d:]{8}  ", row) is not None for row in rows] == [False, False, True, False]
 
 
+async def test_clone_and_change_of_the_machine_are_shown(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    await cluster.run("web", replicas=2)
+    worker = next(node for node in cluster.nodes.values() if node.description.hostname == "w1")
+    for fields in ({"machine_id": "first"}, {"clones": ("192.0.2.2",)}, {"machine_id": "second"}):
+        await cluster.write(lambda tx, fields=fields: tx.change(tx.node(worker.id), **fields))
+    assert [details for event, details in await shown(pyswarm) if event == "node"] == [
+        "a clone of w1 is refused at 192.0.2.2",
+        f"w1 continues on another machine, at {worker.status.addr}",
+    ]
+    assert "Refused Clones:\t192.0.2.2\n" in (await pyswarm("node", "inspect", "--pretty", "w1")).stdout
+
+
 async def test_lost_and_drained_nodes_are_causes_of_moves(pyswarm: PyswarmCli, cluster: MemoryCluster):
     await cluster.run("web", replicas=2)
     worker = next(node for node in cluster.nodes.values() if node.description.hostname == "w1")

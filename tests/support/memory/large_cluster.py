@@ -179,7 +179,7 @@ class LargeCluster:
 
         async def run(number: int, node_id: str) -> None:
             await asyncio.sleep(number * interval)
-            await self._agent(node_id).run()
+            await self.agent(node_id, self._executors[node_id], self._databases[node_id]).run()
 
         self._agents = [asyncio.create_task(run(*numbered)) for numbered in enumerate(self.node_ids)]
 
@@ -192,7 +192,11 @@ class LargeCluster:
         for executor in self._executors.values():
             executor.containers.clear()
 
-    def _agent(self, node_id: str) -> Agent:
+    def agent(
+        self, node_id: str, executor: FakeExecutor, database: MemoryDatabase, addr: str = "", machine_id: str = ""
+    ) -> Agent:
+        """Return an agent with the node's certificate. It does not run yet."""
+
         @asynccontextmanager
         async def connect(addr: str, timeouts: Timeouts) -> AsyncIterator[_Link]:
             yield _Link(self.managers[addr], self._certificates[node_id])
@@ -200,12 +204,14 @@ class LargeCluster:
         return Agent(
             connect=connect,
             managers=ADDRESSES,
-            executor=self._executors[node_id],
-            database=self._databases[node_id],
+            executor=executor,
+            database=database,
             published_ports=NoPublishedPorts(),
             clock=self._clock,
-            rng=Random(node_id),
+            rng=Random(node_id + addr),
             on_info=lambda info: None,
+            addr=addr,
+            machine_id=machine_id,
         )
 
 

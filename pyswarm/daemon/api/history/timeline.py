@@ -336,6 +336,16 @@ def _node_steps(event: Event, node: Node) -> Iterator[Step]:
         yield Step("node", f"{host} is ready again")
     if node.spec.availability is not event.old.spec.availability:
         yield Step("node", f"the availability of {host} is now {node.spec.availability.name.lower()}")
+    yield from _machine_steps(event.old, node)
+
+
+def _machine_steps(old: Node, new: Node) -> Iterator[Step]:
+    host = _host_of(new)
+    for addr in new.clones:
+        if addr not in old.clones:
+            yield Step("node", f"a clone of {host} is refused at {addr}")
+    if old.machine_id and new.machine_id and old.machine_id != new.machine_id:
+        yield Step("node", f"{host} continues on another machine, at {new.status.addr}")
 
 
 def _goes_down(old: Node, new: Node) -> bool:

@@ -120,6 +120,7 @@ SERIES = {
         )
         for name, values in (("fine", "0x70"), ("bad", "0x10 1x60"))
     },
+    'swarm_node_clones{node_id="id1",node_name="w1",instance="m1"}': "_x10 1x60",
     'machine_memory_bytes{instance="10.0.0.2:9377"}': "100x70",
     'container_memory_working_set_bytes{id="/",instance="10.0.0.2:9377"}': "92x70",
     'container_memory_working_set_bytes{name="full",instance="10.0.0.2:9377"}': "95x70",
@@ -177,6 +178,9 @@ LASTING = {
     "SwarmCronJobNeverEnds": {f"no run of blog_dump has ended during 3 scheduled times; see {WHY}": DUMP},
     "SwarmNodeDown": {
         "node w1 is down; see `pyswarm node inspect --pretty id1`": {"node_id": "id1", "node_name": "w1"}
+    },
+    "SwarmNodeCloned": {
+        "a clone of node w1 tries to connect; `pyswarm status` shows its address": {"node_id": "id1", "node_name": "w1"}
     },
     "SwarmNodeDisconnected": {
         f"node w2 {DISCONNECTED}": W2,

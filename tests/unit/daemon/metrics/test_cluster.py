@@ -53,6 +53,12 @@ def test_task_on_a_node_that_is_down_does_not_count_as_running():
         running_tasks(cluster.store, "db")
 
 
+def test_clones_are_counted_for_their_node():
+    cluster = VolumeCluster()
+    cluster.change_node("a", clones=("192.0.2.2", "192.0.2.3"))
+    assert by_label(cluster, "swarm_node_clones", "node_name") == {"a": 2}
+
+
 def test_replaced_task_of_a_node_that_is_down_is_not_counted_beside_its_successor():
     cluster = VolumeCluster()
     cluster.deploy(spec(3))

@@ -29,27 +29,34 @@ class ProposedVolumeCommand(TypedDict, total=False):
     Body: Mapping[str, object]
 
 
-class Proposal(TypedDict, total=False):
+class Changes(TypedDict, total=False):
+    """The keys that each describe a change."""
+
     Services: Sequence[ServiceSpec]
     Removed: Sequence[str]
     Restarted: Sequence[str]
     Rebalanced: Sequence[str]
     Promoted: Sequence[str]
     CancelledStack: str
-    Deployment: Deployment
-    ShareData: bool
     UpdatedSecret: str
     UpdatedConfig: str
     Volumes: Sequence[ProposedVolumeCommand]
     AdoptedPaths: Mapping[str, str]
     UpdatedNode: str
-    NodeSpec: NodeSpec
     RemovedNode: str
     VolumePlacement: str
     ClusterBackup: str
     BackupTarget: BackupTargetSpec
-    KeyAdded: bool
     RemovedTarget: str
+
+
+class Proposal(Changes, total=False):
+    """The changes, with their details and options."""
+
+    Deployment: Deployment
+    ShareData: bool
+    NodeSpec: NodeSpec
+    KeyAdded: bool
 
 
 class Hazard(TypedDict):

@@ -1,26 +1,24 @@
 """Join a cluster with a token."""
 
-import asyncio
 from functools import partial
 
 from core.clock import WallClock
-from core.errors import InvalidArgument, PermissionDenied, Unavailable
+from core.errors import InvalidArgument
 from identity.credentials import Credentials
-from identity.tokens import parse_token
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import enrollment
-from pyswarm.daemon.node.addresses import bootstrap_address, data_path_address, own_address, parse_host_port
+from pyswarm.daemon.node.addresses import data_path_address, own_address, parse_host_port
 from pyswarm.daemon.node.beside_swarm import check_cluster_port, with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.keychain import Keychain, new_keychain
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
-from pyswarm.daemon.node_api import AlreadyInSwarm, JoinRequest
+from pyswarm.daemon.node_api import JoinRequest
 
 
 async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinRequest) -> Member:
     """Join the cluster that the request's token belongs to. Raises the errors of `enrollment.join`."""
-    remotes = _remotes(request)
+    remotes = remotes_of(request)
     engine = await engine_info(config.engine)
     request = with_listen_port(request, engine)
     membership = Membership(request.advertise_addr, request.listen_addr, remotes, request.data_path_addr)
@@ -38,28 +36,7 @@ async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinReque
     return Member(config, state, membership, credentials, keychain)
 
 
-async def own_manager(request: JoinRequest, credentials: Credentials) -> str:
-    """Return the first of the request's managers (host:port) that answers, for a node that joins its cluster again.
-
-    Raises AlreadyInSwarm if it belongs to another cluster, Unavailable if none answers, and InvalidArgument.
-    """
-    parse_token(request.join_token.strip())  # the node's certificate replaces the token
-    failures = []
-    for remote in _remotes(request):
-        try:
-            async with asyncio.timeout(enrollment.TIMEOUT):
-                await enrollment.check_certificate_chain(bootstrap_address(remote), credentials.bundle.root)
-            return remote
-        except PermissionDenied:
-            raise AlreadyInSwarm from None
-        except Unavailable as error:
-            failures.append(error.message)
-        except TimeoutError:
-            failures.append(f"{remote} does not answer")
-    raise Unavailable(f"this node is already part of a swarm, and keeps its managers: {'; '.join(failures)}")
-
-
-def _remotes(request: JoinRequest) -> tuple[str, ...]:
+def remotes_of(request: JoinRequest) -> tuple[str, ...]:
     if not request.remote_addrs:
         raise InvalidArgument("no manager to join was given: add its address as host:port")
     return tuple(str(parse_host_port(remote)) for remote in request.remote_addrs)

@@ -35,10 +35,11 @@ from pyswarm.daemon.node.beside_swarm import with_listen_port
 from pyswarm.daemon.node.clones import CLONE, COPIED_VOLUMES, CloneGuard, MustNotStart
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.failed_start import report_failed_start
-from pyswarm.daemon.node.joining import join_cluster, own_manager
+from pyswarm.daemon.node.joining import join_cluster
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.leaving import last_copies_warning, leave_warning, remaining_copies, take_down, wipe_state
 from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.rejoining import join_again, may_join_again, wait_for_session
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node_api import (
     AlreadyInSwarm,
@@ -74,7 +75,6 @@ _ADDRESS_SECONDS = 5.0
 _CONFIRM_SECONDS = 2.0
 """Seconds until the second check. With the default heartbeat, the node can be down ten seconds after the change."""
 _CLONE_SECONDS = 2.0
-_REJOIN_SECONDS = 30.0
 _STARTING = "the manager is starting; try again in a moment"
 
 _Request = TypeVar("_Request", InitRequest, JoinRequest)
@@ -251,45 +251,15 @@ class LocalNodeApi:
 
     async def join(self, request: JoinRequest) -> None:
         async with self._change_lock:
-            if not self._may_join_again():
+            if self._locked or not may_join_again(self._member, self._guard):
                 self._check_in_no_cluster()
                 await self._start_new_member(join_cluster(self._config, self._state, _without_aliases(request)))
                 return
-            await self._join_again(request)
-        await self._wait_for_session()
-
-    def _may_join_again(self) -> bool:
-        """Return whether this node is a clone, or a worker that reaches no leader."""
-        member = self._member
-        if member is None:
-            return self._guard.is_clone and not self._locked
-        is_refused = bool(member.removal) or member.is_clone
-        return member.identity.role is Role.WORKER and not member.connected and not is_refused
-
-    async def _join_again(self, request: JoinRequest) -> None:
-        """Continue as the same node, with the request's manager. Containers are not affected."""
-        membership = self._state.load()
-        keychain = self._member.keychain if self._member else load_keychain(self._state.certificates, self._unlock_key)
-        if membership is None or keychain is None:
-            raise AlreadyInSwarm
-        manager = await own_manager(request, keychain.credentials)
-        membership = replace(membership, managers=(manager,))
-        try:
-            if self._member is None:  # `resume` starts the Member at its next attempt
-                await self._guard.take_over(membership, keychain.credentials)
-            self._state.save(membership)
-        except OSError as error:
-            raise self._disk_failed(error) from error
-        if self._member is not None:
-            self._member.add_manager(manager)
-
-    async def _wait_for_session(self) -> None:
-        try:
-            async with asyncio.timeout(self._config.timeout_factor * _REJOIN_SECONDS):
-                while not self.connected:  # noqa: ASYNC110  # the Member may not exist yet
-                    await asyncio.sleep(0.1)
-        except TimeoutError:
-            raise Unavailable("this node has saved the address, but has no session yet: see `pyswarm info`") from None
+            try:
+                await join_again(self._state, self._member, self._guard, self._unlock_key, request)
+            except OSError as error:
+                raise self._disk_failed(error) from error
+        await wait_for_session(lambda: self.connected, self._config.timeout_factor)
 
     async def restore(self, request: RestoreRequest, backup: AsyncIterable[bytes]) -> str:
         """Restore the cluster from `backup` and return the new node's id.

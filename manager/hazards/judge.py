@@ -23,6 +23,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     services.unnamed_volumes,
     services.rebalances,
     migrations.cancellation,
+    migrations.removals,
     volumes.weaker_settings,
     volumes.weaker_default,
     volumes.commands,

@@ -122,7 +122,7 @@ class StackBuilds:
             reference = cluster_reference(name, digest)
             if not job.stored or self._running.get(service["Name"]) != reference:
                 body = {"Name": name, "Tag": _TAG, "Manifest": digest, "Labels": labels}
-                report_deletions(self._client.post(ApiPath[api.Image](IMAGES), body), self._reporter.warn_once)
+                report_deletions(self._client.post(ApiPath[api.PushedImage](IMAGES), body), self._reporter.warn_once)
             _set_image(service, reference)
 
         with ThreadPoolExecutor() as threads:

@@ -30,7 +30,7 @@ def name_in_cluster(image: str) -> tuple[str, str]:
     return name, tag or DEFAULT_TAG
 
 
-def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, progress: Progress) -> api.Image:
+def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, progress: Progress) -> api.PushedImage:
     """Store the engine's `image` under `name` and `tag`. Return the stored image."""
     check_daemon(client)
     try:

@@ -41,18 +41,18 @@ def store_image(
     progress: Progress,
     tag: str = "",
     labels: Mapping[str, str] | None = None,
-) -> api.Image:
+) -> api.PushedImage:
     """Send the missing `blobs`, and store the image whose manifest or index has the digest `manifest`.
 
     Return the stored image, once it has two copies (one in a cluster of one node).
     """
     send_blobs(client, blobs, name, progress)
     return client.post(
-        ApiPath[api.Image](IMAGES), {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}}
+        ApiPath[api.PushedImage](IMAGES), {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}}
     )
 
 
-def report_deletions(pushed: api.Image, warn: Callable[[str], None]) -> None:
+def report_deletions(pushed: api.PushedImage, warn: Callable[[str], None]) -> None:
     """Report what the push of this image has deleted."""
     for warning in pushed.get("Warnings", ()):
         warn(f"WARNING: {warning}")

@@ -29,7 +29,7 @@ class ProposedVolumeCommand(TypedDict, total=False):
     Body: Mapping[str, object]
 
 
-class Changes(TypedDict, total=False):
+class ProposedChanges(TypedDict, total=False):
     """The keys that each describe a change."""
 
     Services: Sequence[ServiceSpec]
@@ -50,7 +50,7 @@ class Changes(TypedDict, total=False):
     RemovedTarget: str
 
 
-class Proposal(Changes, total=False):
+class Proposal(ProposedChanges, total=False):
     """The changes, with their details and options."""
 
     Deployment: Deployment

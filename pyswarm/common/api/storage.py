@@ -188,6 +188,9 @@ class Image(Meta):
     UsedBy: list[str]
     Services: NotRequired[list[str]]
     Problem: str
+
+
+class PushedImage(Image):
     Warnings: NotRequired[list[str]]
 
 

@@ -27,7 +27,7 @@ from manager.control.validation import validate_service_spec
 from manager.hazards.proposal import Deployment, Hazard, Proposal
 from manager.state.store import View, lookup
 from pyswarm.common import api
-from pyswarm.common.api.hazards import Changes
+from pyswarm.common.api.hazards import ProposedChanges
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.node import read_node_spec
 from pyswarm.daemon.wire.releases import read_origin
@@ -35,7 +35,7 @@ from pyswarm.daemon.wire.service import read_service_spec
 from pyswarm.daemon.wire.volumes import read_command, read_target_spec
 
 T = TypeVar("T", bound=StoreObject)
-_CHANGES = Changes.__optional_keys__
+_CHANGES = ProposedChanges.__optional_keys__
 """A proposal has at least one of these keys."""
 _ACTIONS = {action.name.lower(): action for action in VolumeAction}
 

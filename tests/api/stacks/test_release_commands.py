@@ -169,6 +169,13 @@ async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Sho
     assert "no release of shop is in progress" in (await shop.pyswarm.run("stack", "cancel", "shop")).stderr
 
 
+@pytest.mark.parametrize("command", ["stack rm shop", "service rm shop_migrate"])
+async def test_removal_of_a_running_migration_has_a_warning(shop: Shop, command: str):
+    await shop.deploy(2, "--detach", migrates=True)
+    await shop.migration()
+    assert "WARNING: this stops shop_migrate while it runs" in (await shop.pyswarm(*command.split())).stderr
+
+
 async def test_secret_that_is_taken_back_after_a_revert_restarts_no_task(shop: Shop):
     def write(password: str, **web: object) -> None:
         shop.write(1, secrets=["key"], **web)

@@ -10,6 +10,7 @@ from manager.images.catalog import find_image, stored_size
 from manager.images.usage import services_by_image, unused_images, users_by_image
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.image_push import push
 from pyswarm.daemon.http.request import (
     control,
@@ -53,9 +54,8 @@ async def create(request: web.Request) -> web.Response:
     fields.refuse_others()
     added = await push(node_of(request), *wanted)
     image = await _shown_image(request, added.id)
-    if added.warnings:
-        image["Warnings"] = list(added.warnings)
-    return json_response(image)
+    pushed: api.PushedImage = {**image, **omit_zero(Warnings=list(added.warnings))}
+    return json_response(pushed)
 
 
 async def remove(request: web.Request) -> web.Response:

@@ -190,6 +190,10 @@ class Image(Meta):
     Problem: str
 
 
+class PushedImage(Image):
+    Warnings: NotRequired[list[str]]
+
+
 PrunedImages = TypedDict("PrunedImages", {"ImagesDeleted": list[str], "SpaceReclaimed": int})
 MissingBlobs = TypedDict("MissingBlobs", {"Missing": list[str], "Sizes": NotRequired[dict[str, int | None]]})
 BuildMessage = TypedDict(

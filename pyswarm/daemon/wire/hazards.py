@@ -27,6 +27,7 @@ from manager.control.validation import validate_service_spec
 from manager.hazards.proposal import Deployment, Hazard, Proposal
 from manager.state.store import View, lookup
 from pyswarm.common import api
+from pyswarm.common.api.hazards import ProposedChanges
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.node import read_node_spec
 from pyswarm.daemon.wire.releases import read_origin
@@ -34,22 +35,7 @@ from pyswarm.daemon.wire.service import read_service_spec
 from pyswarm.daemon.wire.volumes import read_command, read_target_spec
 
 T = TypeVar("T", bound=StoreObject)
-_CHANGES = (
-    "Services",
-    "Removed",
-    "Restarted",
-    "Rebalanced",
-    "UpdatedSecret",
-    "UpdatedConfig",
-    "Volumes",
-    "AdoptedPaths",
-    "UpdatedNode",
-    "RemovedNode",
-    "VolumePlacement",
-    "ClusterBackup",
-    "BackupTarget",
-    "RemovedTarget",
-)
+_CHANGES = ProposedChanges.__optional_keys__
 """A proposal has at least one of these keys."""
 _ACTIONS = {action.name.lower(): action for action in VolumeAction}
 
@@ -69,9 +55,11 @@ def read_proposal(view: View, body: object) -> Proposal:
         removed=_service_names(view, fields.texts("Removed")),
         restarted=[*_service_names(view, fields.texts("Restarted")), *_users_of_new_data(view, fields)],
         rebalanced=_service_names(view, fields.texts("Rebalanced")),
+        promoted=_service_names(view, fields.texts("Promoted")),
+        cancelled_stack=fields.text("CancelledStack"),
         deployment=_read_deployment(fields.child("Deployment")),
         shares_data=fields.flag("ShareData"),
-        volume_commands=[_read_volume_command(item) for item in fields.children("Volumes")],
+        volume_commands=[_read_volume_command(view, item) for item in fields.children("Volumes")],
         adopted_paths={path: node for path, node in homes.items() if node is not None},
         updated_node=updated_node,
         removed_node=_find(view, Node, fields.text("RemovedNode")),
@@ -105,11 +93,13 @@ def _read_deployment(fields: Fields | None) -> Deployment | None:
     )
 
 
-def _read_volume_command(fields: Fields) -> VolumeCommand:
+def _read_volume_command(view: View, fields: Fields) -> VolumeCommand:
     action = fields.choice("Action", _ACTIONS, VolumeAction.UPDATE)
-    if action is VolumeAction.REMOVE:
-        return VolumeCommand(action, fields.text("Name"))
-    return read_command(action, fields.text("Name"), fields.value("Body"))
+    if action is not VolumeAction.REMOVE:
+        return read_command(action, fields.text("Name"), fields.value("Body"))
+    body = fields.child("Body") or Fields({})
+    node = _find(view, Node, body.text("Node")) or Node()
+    return VolumeCommand(action, fields.text("Name"), node=node.id, copy_id=body.text("Copy"))
 
 
 def _users_of_new_data(view: View, fields: Fields) -> Iterator[str]:

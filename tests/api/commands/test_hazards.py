@@ -5,8 +5,18 @@ from dataclasses import replace
 
 import pytest
 
-from core.errors import FailedPrecondition
-from core.model import LocalVolume, Release
+from core.errors import FailedPrecondition, NotFound, PermissionDenied
+from core.model import (
+    ContainerStatus,
+    CopyKind,
+    LocalVolume,
+    NodeState,
+    Release,
+    Volume,
+    VolumeAction,
+    VolumeCommand,
+    VolumeCopy,
+)
 from manager.queries.tasks import is_live
 from tests.support.memory.volume_agents import VolumeAgents
 
@@ -119,6 +129,35 @@ async def test_deployment_warns_of_a_renamed_volume_and_of_the_restart(stack, sh
         ]
 
 
+@pytest.mark.parametrize("ending", ["remove", "mount again"])
+async def test_renamed_volume_needs_attention_until_the_user_decides(stack, shop, agents, pyswarm, ending):
+    renamed = await stack("deploy", SHOP.replace("data:/", "other:/"), "--detach=false")
+    assert renamed.exit == 0
+    await agents.follow_orders()
+    for command in ("status", "explain", "service explain shop_db", "stack explain shop"):
+        shown = " ".join((await pyswarm.run(*command.split())).stdout.split())
+        assert "shop_db uses the newer volume shop_other, and no longer its data in shop_data on w1" in shown
+        assert "pyswarm volume rm shop_data" in shown
+    if ending == "remove":
+        await agents.cluster.control.command_volume(VolumeCommand(VolumeAction.REMOVE, "shop_data"))
+    else:
+        await stack("deploy", SHOP)
+    await agents.follow_orders()
+    assert "newer volume" not in (await pyswarm.run("explain")).stdout
+
+
+async def test_volume_of_a_slot_that_was_scaled_away_needs_no_attention(stack, agents, pyswarm):
+    per_slot = SHOP.replace("data: {}", "data: {name: 'data-{{.Task.Slot}}'}").replace("replicas: 1", "replicas: 2")
+    await stack("deploy", per_slot)
+    await agents.follow_orders()
+    await stack(
+        "deploy", per_slot.replace('"]\n    deploy: {replicas: 2', '", "other:/log"]\n    deploy: {replicas: 1')
+    )
+    await agents.follow_orders()
+    assert {volume.spec.name for volume in agents.cluster.store.all(Volume)} == {"data-1", "data-2", "shop_other"}
+    assert "newer volume" not in (await pyswarm.run("explain")).stdout
+
+
 @pytest.mark.parametrize(
     ("line", "warning"),
     [
@@ -143,6 +182,54 @@ async def test_command_warns_before_its_change_is_stored(pyswarm, shop, cluster,
     result = await pyswarm.run(*line.split())
     assert result.stderr.startswith(f"WARNING: {warning}")
     assert "the store is closed" in result.stderr
+
+
+async def test_removal_of_a_copy_says_which_data_it_deletes(pyswarm, shop, agents, cluster, monkeypatch):
+    async def refuse(command):
+        raise FailedPrecondition("the store is closed")
+
+    async def warning(copy):
+        result = await pyswarm.run("volume", "rm", "shop_data", "--node=w2", f"--copy={copy}")
+        assert "the store is closed" in result.stderr
+        return result.stderr
+
+    kinds = {"old": CopyKind.SET_ASIDE, "standby": CopyKind.STANDBY, "mirror": CopyKind.MIRROR}
+    copies = tuple(VolumeCopy("shop_data", name, kind, at=cluster.clock.now()) for name, kind in kinds.items())
+    await agents.report("w2", copies=copies)
+    monkeypatch.setattr(cluster.control, "command_volume", refuse)
+    assert (await warning("old")).startswith("WARNING: this deletes the earlier data of volume shop_data on w2")
+    assert "WARNING" not in await warning("mirror")
+    assert (await warning("standby")).startswith("WARNING: this deletes the standby copy of volume shop_data on w2")
+    assert "last copy" not in await warning("standby")
+    await agents.set_state("w1", NodeState.DOWN)
+    assert "this may be its last copy" in await warning("standby")
+
+
+async def test_docker_volume_rm_is_refused_on_the_home_while_a_service_needs_it(
+    session, shop, pyswarm, cluster, node, engine
+):
+    async def remove(query=""):
+        engine.asked.clear()
+        response = await session.delete(f"http://d/volumes/shop_data{query}")
+        assert (response.status == 409) == (engine.asked == [])
+        return await response.text()
+
+    await pyswarm("service", "scale", "-d", "shop_db=0")
+    assert "in use" not in await remove(), "this node is not the home"
+    await cluster.write(lambda tx: tx.change(tx.named(Volume, "shop_data"), node_id=node.status().node_id))
+    assert "volume is in use by shop_db, whose next task would start without the data" in await remove()
+    assert "in use" not in await remove("?force=1")
+    await pyswarm("service", "rm", "shop_db")
+    assert "in use" not in await remove()
+
+
+async def test_promotion_warns_of_the_data_that_only_the_old_tasks_have(pyswarm, shop):
+    flags = ("-d", "--no-resolve-image")
+    canary = ("--route=a.test:80", "--canary-steps=10", "--constraint=node.role==worker")
+    await pyswarm("service", "create", *flags, *canary, "--name=web", "--mount=src=shop_data,dst=/d,ro", "old")
+    await pyswarm("service", "update", *flags, "--mount-rm=/d", "web")
+    promoted = await pyswarm("service", "promote", "-d", "web")
+    assert promoted.stderr.startswith("WARNING: volume shop_data is no longer mounted by web")
 
 
 async def test_leave_names_the_node_s_data_first(pyswarm, node, cluster):
@@ -237,10 +324,45 @@ async def test_cluster_with_an_earlier_manager_stores_no_origin(stack, cluster):
     assert [release.options.origin for release in cluster.store.all(Release)] == [None]
 
 
+def without_the_route(monkeypatch, level, error=NotFound):
+    def refuse(*_):
+        raise error("no such route")
+
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", level)
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.hazards.hazards_of", refuse)
+
+
+@pytest.mark.parametrize("error", [NotFound, PermissionDenied])
+async def test_failed_check_on_a_new_daemon_ends_the_command(shop, pyswarm, cluster, monkeypatch, error):
+    without_the_route(monkeypatch, 7, error)
+    assert "no such route" in (await pyswarm.run("service", "rm", "shop_db")).stderr
+    assert names(cluster) == ["shop_db"]
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+async def test_foreign_and_unnamed_volumes_are_checked_with_old_and_new_daemons(
+    stack, shop, pyswarm, cluster, monkeypatch, is_old
+):
+    if is_old:
+        without_the_route(monkeypatch, 6)
+    blog = ("stack", "deploy", *FLAGS, "--release-policy=safe", "-c-", "blog")
+    foreign = "services: {web: {image: nginx, volumes: ['data:/d']}}\nvolumes: {data: {name: shop_data}}"
+    refused = await pyswarm.run(*blog, stdin=foreign)
+    assert "volumes.data.name: the stack shop mounts the volume shop_data too" in refused.stderr
+    assert names(cluster) == ["shop_db"]
+    assert "WARNING: the stack shop mounts" in (await pyswarm(*blog, "--share-data", stdin=foreign)).stderr
+
+    task = next(task for task in cluster.store.tasks() if task.service_name == "shop_db")
+    status = replace(task.status, container=ContainerStatus(image_volumes=("/data/", "/cache")))
+    await cluster.write(lambda tx: tx.change(task, status=status))
+    updated = await stack("deploy", SHOP.replace(":16", ":17"))
+    assert "the data of shop_db in /cache is lost with each task" in updated.stderr
+    assert "in /data is lost" not in updated.stderr
+
+
 async def test_daemon_of_0_4_is_named_as_too_old_and_still_explains_a_drain(stack, shop, pyswarm, monkeypatch):
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 6)
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.hazards.hazards_of", lambda *_: [])
-    assert "the daemon is too old to check" in (await stack("plan", SHOP)).stderr
+    without_the_route(monkeypatch, 6)
+    assert "the daemon is too old for most checks" in (await stack("plan", SHOP)).stderr
     drained = await pyswarm("node", "update", "--availability=drain", "w1")
     assert "volume shop_data stays on w1, so the tasks of shop_db stop" in drained.stderr
 

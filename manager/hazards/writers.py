@@ -61,7 +61,8 @@ def _beside_former(proposal: Proposal, writer: _Writer, former: _Writer) -> Iter
     name, old_name, mount = writer.spec.name, former.spec.name, writer.mount
     if old_name in proposal.removed:
         node_waits = mount.is_volume and mount.has_home and not mount.is_cache
-        if not (node_waits or mount.allows_writers):
+        release_waits = proposal.deployment is not None and proposal.deployment.is_safe
+        if not (node_waits or release_waits or mount.allows_writers):
             yield Hazard(
                 HazardCode.SECOND_WRITER,
                 f"{name} may start on {mount} while {old_name} is still stopping. For a database, first run "

@@ -81,6 +81,7 @@ def test_folder_with_a_home_counts_like_a_volume(cluster):
     assert verdict(judge(cluster, "second-writer", renamed, deployment=shop)) == "refused"
     (pruned,) = judge(cluster, "second-writer", renamed, deployment=shop, removed=["db"])
     assert "while db is still stopping" in pruned.message
+    assert not judge(cluster, "second-writer", renamed, deployment=Deployment("shop", is_safe=True), removed=["db"])
     assert judge(cluster, "hidden", adopted_paths={"/srv/data": cluster.node("b")})
     assert not judge(cluster, "hidden", adopted_paths={"/srv/data": cluster.node("a")})
 

@@ -83,7 +83,7 @@ STATES = st.builds(
 HOST, URL_PATH, NAME = r"[a-z0-9.*-]+", r"/[\w./~@:+=-]*", r"[\w-]+\.[0-9a-f]{8}"
 TLS = r"ssl verify none sni req\.fhdr\(host\),field\(1,:\) port \d+"
 OPTIONS = rf"[1-9][\d.]+:\d+ weight \d+ {config._POOL} {config._CHECKS}( proto h2| {TLS})?"
-BACKEND = r"route\d+/(?:all|safe|none)"
+BACKEND = r"route\d+/(?:http1|h2c)/(?:all|safe|none)"
 ENTRY = (
     rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: {BACKEND}"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"

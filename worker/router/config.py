@@ -64,7 +64,8 @@ global
   ssl-load-extra-files none
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
-defaults
+"""
+_DEFAULTS = """\
   mode http
   balance roundrobin
   timeout connect 2s
@@ -85,7 +86,29 @@ defaults
 
 # If a task closes without a response, HAProxy may do the same to the client, which then repeats the request: 2.6 unless
 # it is the first request of an HTTP/1 connection, later versions if the task's connection was reused. So a request that
-# must not be repeated passes the frontend a second time, on a new connection. It then also gets a new one to the task.
+# must not be repeated gets a new connection to the task, in one of the following two ways.
+_REPEATABLE = """\
+  acl may_repeat var(txn.backend,/all) -m end /all
+  acl may_repeat req.fhdr(content-type) -m reg ^application/grpc([+;]|$)
+  acl is_safe method GET HEAD OPTIONS
+  acl may_repeat_safe var(txn.backend) -m end /safe
+  acl cannot_close var(txn.backend) -m sub /h2c/
+  acl cannot_close req.fhdr(upgrade) -m found
+"""
+
+# From 3.0 on, connections with an explicit TOS have a pool of their own. It stays empty, because each of them is closed
+# after its response. The TOS 0 is the default, so no packet changes.
+_NEW_CONNECTION = f"""\
+.if version_atleast(3.0)
+{_REPEATABLE}\
+  http-request allow if is_safe may_repeat_safe || may_repeat || cannot_close
+  http-request set-bc-tos 0
+  http-request add-header Connection close
+.endif
+"""
+
+# Before 3.0, and where `Connection: close` does not work, the request passes the frontend a second time. It is then the
+# first request of a new connection, and those reuse no connection to a task.
 _SECOND_PASS = f"""\
 backend second-pass
   option http-server-close
@@ -188,11 +211,13 @@ _FORWARDING = f"""\
 req.fhdr(cookie),regsub('"^(.*?; *)??{COOKIE}="',),field(1,;) if is_sticky
   http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; %[var(txn.attributes)]" \
 if {{ var(txn.attributes) -m found }} !{{ srv_name,strcmp(txn.server) eq 0 }}
-  acl may_repeat var(txn.backend,/all) -m end /all
-  acl may_repeat req.fhdr(content-type) -m reg ^application/grpc([+;]|$)
-  acl is_safe method GET HEAD OPTIONS
-  use_backend %[var(txn.backend),field(1,/)] if is_safe {{ var(txn.backend) -m end /safe }}
+{_REPEATABLE}\
+  use_backend %[var(txn.backend),field(1,/)] if is_safe may_repeat_safe
+.if version_atleast(3.0)
+  use_backend second-pass if cannot_close !is_second_pass !may_repeat !{{ stopping }}
+.else
   use_backend second-pass unless is_second_pass || may_repeat || {{ stopping }}
+.endif
   use_backend %[var(txn.backend,current-worker),field(1,/)]
 """
 
@@ -229,9 +254,10 @@ def files_of(layout: Layout) -> dict[str, str]:
     errors = (
         f'  http-error status {code} content-type text/plain string "{text}.\\n"' for code, text in _ERRORS.items()
     )
+    defaults = _DEFAULTS + _lines(errors)
     parts = (
         _PROCESS,
-        _lines(errors),
+        f"defaults\n{defaults}",
         _SECOND_PASS,
         _LOGINS,
         _lines(_user_lists(layout)),
@@ -247,6 +273,8 @@ def files_of(layout: Layout) -> dict[str, str]:
         _lines(map(_login_rule, layout.user_lists)),
         _NEW_LOGIN,
         _FORWARDING,
+        f"defaults route-backends\n{defaults}",
+        _NEW_CONNECTION,
         *map(_lines, backends),
     )
     return {CONFIG: "".join(parts), MAP: _lines(_map_lines(layout.entries))}

@@ -69,7 +69,7 @@ class _Target(NamedTuple):
     """The rules in `config.py` read these fields by their positions. An empty field means no."""
 
     backend: str = ""
-    """Its name, a slash, and the methods whose requests clients may repeat: `all`, `safe` or `none`."""
+    """`NAME/PROTOCOL/METHODS`. Clients may repeat the requests of these methods: `all`, `safe` or `none`."""
     needs_tls: str = ""
     allow_list: str = ""
     cookie_path: str = ""
@@ -100,7 +100,7 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
             route_id = (service.id, route.key)
             by_host.setdefault(route.host, {})[route.path] = (route_id, route)
             number = numbers.setdefault(route_id, len(numbers))
-            backend_fields[route_id] = f"route{number}/{_repeatable(route, usable)}"
+            backend_fields[route_id] = f"route{number}/{_protocol(route)}/{_repeatable(route, usable)}"
             servers.update(((number, name), server) for name, server in _servers(service, route, usable))
     entries: dict[str, str] = {}
     for host, paths in by_host.items():
@@ -160,6 +160,10 @@ def _error(service_id: str, route: Route, problem: str) -> RouteError:
 
 def _quoted(text: str) -> str:
     return ascii(shortened(text, _LONGEST_QUOTE))
+
+
+def _protocol(route: Route) -> str:
+    return "h2c" if route.protocol == H2C else "http1"
 
 
 def _repeatable(route: Route, servers: Sequence[RouteServer]) -> str:

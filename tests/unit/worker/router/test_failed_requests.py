@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 import pytest
 
@@ -68,6 +69,14 @@ async def statuses(haproxy: HAProxy, paths: list[str], *flags: str) -> list[int]
     return list(map(int, (await asyncio.to_thread(subprocess.run, command, capture_output=True)).stderr.split()))
 
 
+async def get_then_post(haproxy: HAProxy, path: str, version: str) -> list[int]:
+    """Get `/`, and post to the path on the same connection. Return the statuses."""
+    target, flags = f"127.0.0.1:{haproxy.https}", (version, "-w%{stderr}%{http_code} ")
+    _, _, *post = curl_command(target, f"https://a.test{path}", *flags, "-dx")
+    command = [*curl_command(target, "https://a.test/", *flags), "--next", *post]
+    return list(map(int, (await asyncio.to_thread(subprocess.run, command, capture_output=True)).stderr.split()))
+
+
 @VERSIONS
 @pytest.mark.parametrize("end", ["/close", "/reset"])
 async def test_post_is_carried_out_once_gets_502_and_is_one_error(node, haproxy, shop, version: str, end: str):
@@ -94,6 +103,55 @@ async def test_each_get_that_a_task_drops_is_an_error_also_if_the_client_repeats
     await statuses(haproxy, ["/", end], version)
     await eventually("the reports", lambda: sum(part.server_errors for part in node.traffic) >= len(shop.orders))
     assert await node.totals("web") == {"requests": 1 + len(shop.orders), "server_errors": len(shop.orders)}
+
+
+async def serve_h2c(orders: list[bytes], reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Respond with 200 to HTTP/2 requests without a body. Record a body, and end the connection."""
+    data, headers, settings = 0, 1, 4
+    end_stream, ack, end_headers = 1, 1, 4
+
+    def send(kind: int, flags: int, stream: int, payload: bytes = b"") -> None:
+        writer.write(struct.pack("!xHBBI", len(payload), kind, flags, stream) + payload)
+
+    with suppress(OSError, EOFError):
+        await reader.readuntil(b"SM\r\n\r\n")
+        send(settings, 0, 0)
+        while True:
+            size, kind, flags, stream = struct.unpack("!xHBBI", await reader.readexactly(9))
+            payload = await reader.readexactly(size)
+            if kind == settings and not flags & ack:
+                send(settings, ack, 0)
+            if kind == headers and flags & end_stream:
+                send(headers, end_stream | end_headers, stream, b"\x88")  # the status 200 in HPACK
+            if kind == data:
+                orders.append(payload)
+                break
+    writer.close()
+
+
+@VERSIONS
+async def test_post_to_an_h2c_task_is_carried_out_once_and_gets_502(node: RouterNode, haproxy: HAProxy, version: str):
+    backend, orders = Backend("shop", free_port()), []
+    async with await asyncio.start_server(partial(serve_h2c, orders), "127.0.0.1", backend.port):
+        web = service("web", [Route("a.test", protocol="h2c")], backend)
+        await node.apply(web, certificates=[certificate("a.test")])
+        assert await statuses(haproxy, ["/", "/"], version, "-XPOST") == [200, 200]
+        assert await get_then_post(haproxy, "/", version) == [200, 502]
+    assert orders == [b"x"]
+
+
+@VERSIONS
+async def test_post_does_not_take_the_open_connection_of_a_get(node, haproxy, shop, version: str):
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
+    assert await get_then_post(haproxy, "/close", version) == [200, 502]
+    assert shop.orders == ["/close"]
+
+
+async def test_upgrade_during_a_canary_update_keeps_its_connection_header(node: RouterNode, haproxy: HAProxy):
+    canary = await node.backend("new")
+    await node.apply(service("web", [Route("a.test", tls="off")], Backend("old", 1), canaries=[canary], share=100))
+    response = await haproxy.curl("http://a.test/", "-HConnection: upgrade", "-HUpgrade: chat")
+    assert response.json["headers"]["connection"] == "upgrade"
 
 
 async def test_response_that_breaks_off_is_one_error(node: RouterNode, haproxy: HAProxy, shop: Shop):
@@ -128,8 +186,12 @@ async def test_post_whose_body_arrives_after_the_stop_signal_is_served(node: Rou
     reader, writer = await asyncio.open_connection("127.0.0.1", haproxy.http)
     writer.write(b"POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n")
     assert b" 100 " in await reader.readuntil(b"\r\n\r\n")
-    haproxy.process.send_signal(signal.SIGUSR1)
-    await eventually("the listeners are closed", lambda: refuses(haproxy.http))
+
+    def stop() -> bool:
+        haproxy.process.send_signal(signal.SIGUSR1)  # right after its start, the master of 3.0 can miss a signal
+        return refuses(haproxy.http)
+
+    await eventually("the listeners are closed", stop)
     writer.write(b"x")
     assert b" 200 " in await reader.readline()
     writer.close()

@@ -367,7 +367,9 @@ async def test_post_has_the_same_headers_and_cookie_as_get(node: RouterNode, hap
     await node.apply(web, certificates=[certificate("a.test")], trusted_proxies=trusted)
     flags = (*OTHER_CLIENT, "-HX-Forwarded-For: 192.0.2.1", "-HX-Forwarded-Host: b.test", "-HContent-Length: 0")
     get, post = [await haproxy.curl("https://a.test/x?y", *flags, method) for method in ("-XGET", "-XPOST")]
-    assert post.json == get.json
+    seen = post.json
+    assert seen["headers"].pop("connection", "close") == "close"  # HAProxy 3 adds it
+    assert seen == get.json
     assert post.headers["set-cookie"] == get.headers["set-cookie"]
 
 

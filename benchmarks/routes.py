@@ -3,22 +3,27 @@
   requests     HTTPS requests per second on open connections, from wrk to two tasks that send a fixed response. A route
                is compared with the same HAProxy and with Traefik, each configured by hand as a service with a
                published port. `direct` is plain HTTP to the tasks' published port, which no proxy can beat.
+  posts        the same with POST, for this system's HAProxy and for 3.0. `new connections` is HAProxy by hand with a
+               new connection to a task for each request, as a route needs it unless it is `idempotent`.
   certificate  the time from `stack deploy` until a new service runs, and until its first HTTPS response with a
                certificate from pebble. The first round also starts the router and creates the account.
   change       with 1,000 routes, the time from the API call that adds a route until both nodes serve it over HTTPS.
 
-The benchmark needs root, and Debian's packages haproxy, pebble and wrk. Traefik comes from conda-forge, by micromamba.
+The benchmark needs root, and Debian's packages haproxy, pebble and wrk. Traefik comes from conda-forge, by micromamba,
+and HAProxy 3.0 from Debian 13.
 """
 
 import argparse
+import io
 import json
 import re
 import socket
 import ssl
 import subprocess
+import tarfile
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -28,11 +33,26 @@ from core.model.routes import Route
 from core.settings.routes import ROUTER_NAME, route_labels
 from tests.clients.run import TRAEFIK, install_from_conda
 from tests.clients.traefik_image import IMAGE, import_traefik
+from tests.e2e.routes.newer_haproxy import haproxy_folder
 from tests.support.lab.cluster import CONFIG, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.servers.pebble import Pebble, run_pebble, server_certificate
 
-HOST = "bench.test"
-PORTS = {"by hand": 8001, "route": 443, "traefik": 8002, "direct": 8000}
+HOST, IDEMPOTENT_HOST = "bench.test", "search.test"
+PORTS = {"by hand": 8001, "traefik": 8002, "new connections": 8003, "direct": 8000}
+GET_URLS = {
+    "by hand": f"https://{HOST}:{PORTS['by hand']}/",
+    "route": f"https://{HOST}/",
+    "traefik": f"https://{HOST}:{PORTS['traefik']}/",
+    "direct": f"http://{HOST}:{PORTS['direct']}/",
+}
+POST_URLS = {
+    "by hand": GET_URLS["by hand"],
+    "route": GET_URLS["route"],
+    "new connections": f"https://{HOST}:{PORTS['new connections']}/",
+    "idempotent": f"https://{IDEMPOTENT_HOST}/",
+}
+POST_SCRIPT = 'wrk.method = "POST"\nwrk.body = "item=1"\n'
+HAPROXY_3_IMAGE = "haproxy:3.0"
 ROUTES, ROUTES_OF_A_SERVICE = 1_000, 100
 DEFAULTS = "defaults\n mode http\n timeout connect 5s\n timeout client 1m\n timeout server 1m\n"
 BACKEND = DEFAULTS + "frontend web\n bind :8000\n http-request return status 200 content-type text/plain string ok\n"
@@ -40,7 +60,7 @@ BY_HAND = (
     DEFAULTS
     + f"""\
 frontend web
- bind :8001 ssl crt /site.pem alpn h2,http/1.1
+ bind :%d ssl crt /site.pem alpn h2,http/1.1
  option forwardfor
  http-request set-header X-Forwarded-Proto https
  use_backend web if {{ req.hdr(host),field(1,:) -i {HOST} }}
@@ -109,7 +129,8 @@ def create_proxies(cluster: Cluster) -> None:
         cluster.pyswarm("m1", "service", "create", *flags, *rest)
 
     haproxy = (image, "haproxy", "-f", "/config.yml")
-    create("web", PORTS["direct"], BACKEND, f"--route={HOST}:8000", *haproxy)
+    routes = (f"--route={HOST}:8000", f"--route=host={IDEMPOTENT_HOST},port=8000,idempotent=true")
+    create("web", PORTS["direct"], BACKEND, *routes, *haproxy)
     servers = [
         f"{item['Addresses'][0].partition('/')[0]}:8000"
         for task in cluster.running("web")
@@ -117,7 +138,9 @@ def create_proxies(cluster: Cluster) -> None:
         if item["Network"]["Spec"]["Name"] == "bench"
     ]
     lines = "".join(f" server s{number} {server} check\n" for number, server in enumerate(servers))
-    create("haproxy", PORTS["by hand"], BY_HAND + lines, *haproxy)
+    create("haproxy", PORTS["by hand"], BY_HAND % PORTS["by hand"] + lines, *haproxy)
+    closing = BY_HAND % PORTS["new connections"] + " option http-server-close\n" + lines
+    create("closing", PORTS["new connections"], closing, *haproxy)
     http = {
         "routers": {"web": {"rule": f"Host(`{HOST}`)", "service": "web", "tls": {"options": "default"}}},
         "services": {"web": {"loadBalancer": {"servers": [{"url": f"http://{server}"} for server in servers]}}},
@@ -127,10 +150,26 @@ def create_proxies(cluster: Cluster) -> None:
     create("traefik", PORTS["traefik"], config, "--no-resolve-image", IMAGE, *options)
 
 
-def requests_per_second(hosts_file: Path, port: int, seconds: int) -> float:
+def use_haproxy_3(cluster: Cluster) -> None:
+    """Give the router and the proxies that are configured by hand an image with HAProxy 3.0."""
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        tar.add(haproxy_folder("3.0") / "usr", "usr")
+        for name in ("lib", "lib64"):
+            link = tarfile.TarInfo(name)
+            link.type = tarfile.SYMTYPE
+            link.linkname = f"usr/{name}"
+            tar.addfile(link)
+    for host in cluster.hosts:
+        host.run("docker", "import", "-", HAPROXY_3_IMAGE, input=archive.getvalue(), timeout=300)
+    cluster.pyswarm("m1", "router", "update", f"--image={HAPROXY_3_IMAGE}")
+    for service in ("haproxy", "closing"):
+        cluster.pyswarm("m1", "service", "update", "--no-resolve-image", f"--image={HAPROXY_3_IMAGE}", service)
+
+
+def requests_per_second(hosts_file: Path, url: str, flags: str) -> float:
     """Run wrk with its own /etc/hosts, because it takes the name for TLS from the URL."""
-    url = f"{'http' if port == PORTS['direct'] else 'https'}://{HOST}:{port}/"
-    script = f"mount --bind {hosts_file} /etc/hosts && wrk -t1 -c32 -d{seconds}s {url}"
+    script = f"mount --bind {hosts_file} /etc/hosts && wrk -t1 -c32 {flags} {url}"
     output = subprocess.run(
         ["unshare", "--mount", "sh", "-c", script], check=True, capture_output=True, text=True
     ).stdout
@@ -138,6 +177,26 @@ def requests_per_second(hosts_file: Path, port: int, seconds: int) -> float:
     if rate is None or "Non-2xx" in output or "Socket errors" in output:
         raise RuntimeError(f"requests to {url} failed:\n{output}")
     return float(rate[1])
+
+
+def request_rates(cluster: Cluster, folder: Path, rounds: int, seconds: int) -> dict[str, Any]:
+    """Return the rates of GET and POST. Afterwards, the router has HAProxy 3.0."""
+    hosts_file, post_script = folder / "hosts", folder / "post.lua"
+    hosts_file.write_text(f"{cluster.host('m1').address} {HOST} {IDEMPOTENT_HOST}\n")
+    post_script.write_text(POST_SCRIPT)
+
+    def compare(urls: Mapping[str, str], flags: str = "") -> dict[str, Any]:
+        all_flags = f"-d{seconds}s {flags}"
+        ways = {name: partial(requests_per_second, hosts_file, url, all_flags) for name, url in urls.items()}
+        found = in_turns(ways, rounds, "per_s")
+        report_progress(json.dumps(found))
+        return found
+
+    gets = compare(GET_URLS)
+    posts = {"system": compare(POST_URLS, f"-s {post_script}")}
+    use_haproxy_3(cluster)
+    posts["haproxy_3"] = compare(POST_URLS, f"-s {post_script}")
+    return {"requests": gets, "posts": posts}
 
 
 def changes(cluster: Cluster, rounds: int) -> dict[str, float]:
@@ -174,11 +233,8 @@ def main() -> None:
             results["certificate"] = first_certificates(cluster, pebble, Path(folder), options.rounds)
         report_progress(json.dumps(results))
         create_proxies(cluster)
-        hosts_file = Path(folder, "hosts")
-        hosts_file.write_text(f"{cluster.host('m1').address} {HOST}\n")
-        ways = {name: partial(requests_per_second, hosts_file, port, options.seconds) for name, port in PORTS.items()}
-        results["requests"] = in_turns(ways, options.rounds, "per_s")
-        report_progress(json.dumps(results["requests"]))
+        results |= request_rates(cluster, Path(folder), options.rounds, options.seconds)
+        cluster.pyswarm("m1", "router", "update", "--default-image")
         results["change_s"] = changes(cluster, options.rounds)
     publish("routes", results)
 

@@ -2584,10 +2584,12 @@ class ContainerStatus(_message.Message):
     EXIT_CODE_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
+    KILLED_AFTER_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
     address: _builtins.str
+    killed_after: _builtins.int
     @_builtins.property
     def image_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -2598,10 +2600,11 @@ class ContainerStatus(_message.Message):
         exit_code: _builtins.int = ...,
         address: _builtins.str = ...,
         image_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        killed_after: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "image_volumes", b"image_volumes", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -140,6 +140,10 @@ class Agent:
         return self._worker.early_ends
 
     @property
+    def kills(self) -> Mapping[str, int]:
+        return self._worker.kills
+
+    @property
     def refusal(self) -> str:
         """Why the managers refuse this node; empty if they accept it."""
         return self._keeper.refusal

@@ -166,6 +166,8 @@ class ContainerStatus:
     """The address on the node's bridge."""
     image_volumes: tuple[str, ...] = ()
     """The paths of the image's `VOLUME` instructions."""
+    killed_after: int = 0
+    """The grace period (ns), if the container had not stopped by its end and was killed; else 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,3 +198,7 @@ class TaskStatus:
     """By the node's clock, like `timestamp`."""
     readiness: Readiness | None = None
     """Set if the service has the label `pyswarm.ready`. It stays after the task's end."""
+
+    @property
+    def killed_after(self) -> int:
+        return self.container.killed_after if self.container else 0

@@ -9,6 +9,7 @@ from core.settings.routes import ROUTER_NAME, is_router
 from core.words import pluralize
 from manager.diagnosis import sidecars
 from manager.diagnosis.failures import failures, not_restarted
+from manager.diagnosis.kills import of_kills
 from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unplaced
 from manager.diagnosis.releases import since_release, suspected_release
@@ -28,7 +29,7 @@ from manager.storage.volumes import findings
 from manager.teams import policy
 from manager.workloads.cron_findings import of_cron_job
 
-_ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK)
+_ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK, Code.KILLED)
 """The usual remedies for these kinds change the service, which users cannot do with the router."""
 _OF_ROUTER = f"read `pyswarm service logs {ROUTER_NAME}`; `pyswarm router update` changes its image or restarts it"
 
@@ -68,6 +69,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     ]
     if not is_sidecar(service):
         found += _replicas(view, service, live, found)
+    found += of_kills(view, service, now)
     if any(item.severity is Severity.ERROR for item in found):
         # The next task of a crash loop is always about to start, or has just started.
         found = [item for item in found if item.severity is not Severity.PROGRESS and item.code is not Code.RUNNING]

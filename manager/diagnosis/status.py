@@ -14,7 +14,7 @@ from manager.diagnosis.service import of_service
 from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.update_status import failure_message, state_of
-from manager.queries.finding import Finding
+from manager.queries.finding import ADVISORIES, Finding
 from manager.queries.nodes import must_leave
 from manager.queries.sidecars import main_of
 from manager.queries.tasks import (
@@ -108,8 +108,8 @@ class ServiceStatus:
 
     @property
     def cause(self) -> Finding | None:
-        """The most severe problem."""
-        return next((item for item in self.findings if item.is_problem), None)
+        """The most severe problem of the present tasks."""
+        return next((item for item in self.findings if item.is_problem and item.code not in ADVISORIES), None)
 
 
 def status_of(view: View, service: Service, now: int) -> ServiceStatus:

@@ -6,6 +6,7 @@ from core.clock import SECOND
 from core.model import Readiness, ReadyState, Task, TaskState
 from core.settings import ready
 from core.words import pluralize
+from manager.diagnosis.kills import of_killed_task
 from manager.diagnosis.placement import is_on_down_node, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.queries.finding import (
@@ -18,7 +19,7 @@ from manager.queries.finding import (
     severity_of_wait,
     whole_seconds,
 )
-from manager.queries.tasks import host_of, is_live
+from manager.queries.tasks import is_live, label_of
 from manager.state.store import View
 from manager.storage.volumes import findings
 
@@ -46,6 +47,8 @@ def of_task(view: View, task: Task, now: int) -> list[Finding]:
     elif readiness := _lack_of(task):
         message = f"{label_of(view, task)} was stopped before it was ready: {ready.reason(readiness)}"
         found = [Finding(Code.NOT_READY, Severity.WARNING, message, _TO_BECOME_READY[readiness.state], task)]
+    elif task.status.killed_after:
+        found = [of_killed_task(view, task)]
     return about(Subject(SubjectKind.TASK, task.name, task.id), found)
 
 
@@ -66,12 +69,6 @@ def assigned(view: View, live: Sequence[Task], now: int) -> Iterator[Finding]:
     elif running:
         count = f"{len(running)} {pluralize(len(running), 'task')} {'runs' if len(running) == 1 else 'run'}"
         yield Finding(Code.RUNNING, Severity.NOTE, count, task=running[0])
-
-
-def label_of(view: View, task: Task) -> str:
-    """Return a name such as `web.3 on w1`."""
-    slot = f".{task.shown_slot}" if task.shown_slot else ""
-    return f"{task.service_name}{slot} on {host_of(view, task)}"
 
 
 def _lack_of(task: Task) -> Readiness | None:

@@ -44,6 +44,8 @@ class Code(StrEnum):
     """Tasks have failed or were rejected."""
     NOT_RESTARTED = "not-restarted"
     """Tasks have ended, and the restart policy does not replace them."""
+    KILLED = "killed"
+    """In the last 15 minutes, a task was killed because it had not stopped within its grace period."""
     STARTING = "starting"
     """Tasks have a node, but do not run yet."""
     NOT_READY = "not-ready"
@@ -142,6 +144,8 @@ class Code(StrEnum):
 
 OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
 """These findings quote a node's reports, which name the objects of all teams."""
+ADVISORIES = (Code.KILLED,)
+"""These warnings never explain why tasks do not run."""
 
 
 class SubjectKind(StrEnum):

@@ -76,6 +76,12 @@ def host_of(view: View, task: Task) -> str:
     return name_of_node(view, task.node_id)
 
 
+def label_of(view: View, task: Task) -> str:
+    """Return a name such as `web.3 on w1`."""
+    slot = f".{task.shown_slot}" if task.shown_slot else ""
+    return f"{task.service_name}{slot} on {host_of(view, task)}"
+
+
 def was_evicted(task: Task) -> bool:
     """Return whether a manager has rejected the task. Its container may still run."""
     return task.status.state is TaskState.REJECTED and task.status.message in (

@@ -61,7 +61,9 @@ def blocks() -> Iterator[str]:
 
 
 def _of_node(manager: object) -> list[Metric]:
-    node: Any = SimpleNamespace(manager=manager, connected=True, early_ends={}, repairs={}, blocked_peers=0, disks={})
+    node: Any = SimpleNamespace(
+        manager=manager, connected=True, early_ends={}, kills={}, repairs={}, blocked_peers=0, disks={}
+    )
     return list(NodeCollector(node).collect())
 
 

@@ -13,6 +13,7 @@ from core.clock import SECOND
 from core.docker.images import engine_name
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
+from core.settings import kills
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
 from core.settings.routes import is_router
@@ -78,6 +79,7 @@ class ContainerController:
         self._started = asyncio.Event()
         self._shared_parts: Collection[str] = ()
         self._has_health_check = False
+        self._killed_after = 0
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
 
     @property
@@ -157,7 +159,7 @@ class ContainerController:
                 await self._pre_stop(container)
                 if is_router(self._task) and self._shared.proxy is not None:
                     await self._shared.proxy.before_stop(self._task.id)
-                await self._containers.stop(container)
+                await self._stop(container)
             # Set this only after the stop. Otherwise, the backend would also stop the container.
             container.stopped = True
             if container.started and container.ended.done() and (code := container.ended.result()) is not None:
@@ -254,6 +256,14 @@ class ContainerController:
                 raise
         finally:
             running.cancel()
+
+    async def _stop(self, container: Container) -> None:
+        """Stop a running container, and record whether it had to be killed."""
+        begin = time.monotonic_ns()
+        await self._containers.stop(container)
+        stop_time = time.monotonic_ns() - begin
+        if container.ended.done() and (code := container.ended.result()) is not None:
+            self._killed_after = kills.killed_after(self._task.spec.container, code, stop_time)
 
     async def _pre_stop(self, container: Container) -> None:
         """Run the hooks for at most the grace period. A failure does not prevent the stop."""
@@ -404,5 +414,5 @@ class ContainerController:
 
     def _record_exit(self, container: Container, code: int) -> None:
         status = self._observed.container or ContainerStatus(container_id=container.id)
-        ended = dataclasses.replace(status, pid=0, exit_code=code)
+        ended = dataclasses.replace(status, pid=0, exit_code=code, killed_after=self._killed_after)
         self._observed = dataclasses.replace(self._observed, container=ended)

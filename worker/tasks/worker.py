@@ -35,6 +35,8 @@ class Worker:
         self.early_ends: Counter[str] = Counter()
         """How many tasks of each service have ended before the cluster's managers stopped them, since the
         daemon's start. The keys are the services' names. Completed tasks of jobs do not count."""
+        self.kills: Counter[str] = Counter()
+        """How many tasks of each service were killed after their grace period, since the daemon's start."""
         self._managers: dict[str, TaskManager] = {}
         self._groups = Groups()
         self._removing: set[str] = set()
@@ -145,6 +147,8 @@ class Worker:
         manager = self._managers.get(task_id)
         if manager is not None and machine.has_ended_early(manager.task, status.state):
             self.early_ends[manager.task.service_name] += 1
+        if manager is not None and status.killed_after:
+            self.kills[manager.task.service_name] += 1
 
     def _report_if_current(self, task_id: str, status: TaskStatus) -> None:
         manager = self._managers.get(task_id)

@@ -163,6 +163,7 @@ def _row(task: api.Task, name: str, node: str, now: float, whole: bool) -> Row:
     status = task["Status"]
     error = status.get("Err", "")
     shown = error if whole else ellipsis(error, _ERROR_LENGTH)
+    shown = shown or status.get("Warning", "")  # it is not shortened, because it ends with the remedy
     image = task["Spec"]["ContainerSpec"]["Image"]
     ports = (status.get("PortStatus") or {}).get("Ports") or []
     age = duration_in_words(now - seconds_of(status["Timestamp"])).lower()

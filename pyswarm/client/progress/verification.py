@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
-from pyswarm.client.texts.findings import ERROR, NOTE, VOLUME, lines_of, problems_in
+from pyswarm.client.texts.findings import ADVISORIES, ERROR, NOTE, VOLUME, lines_of, problems_in
 from pyswarm.common import api
 
 FAILURE_TIMEOUT = 300.0
@@ -20,7 +20,7 @@ _ROUTE_PERIOD = 0.4
 _MAX_URLS = 10
 _START_KINDS, _QUIET_START = ("starting", "dependency"), 30.0
 """Warnings of these kinds are usual while a database starts, so a display omits them for this many seconds."""
-_UNRELATED = ("rolled-back", "name", "host", "daemon")
+_UNRELATED = ("rolled-back", "name", "host", "daemon", *ADVISORIES)
 """The kinds of warnings that do not show whether the present tasks work."""
 
 
@@ -52,13 +52,14 @@ class Verification:
     @property
     def causes(self) -> list[api.Finding]:
         """The findings to show if the change has failed."""
-        return problems_in(self.findings)
+        return [item for item in problems_in(self.findings) if item["Kind"] not in ADVISORIES]
 
     @property
     def remarks(self) -> list[api.Finding]:
-        """The findings to show if the change has succeeded: the problems, and notes about unused ports."""
+        """The findings to show if the change has succeeded: problems, advisories, and notes about unused ports."""
         unused = [item for item in self.findings if (item["Kind"], item["Severity"]) == ("not-listening", NOTE)]
-        return [*self.problems, *unused]
+        advisories = [item for item in self.findings if item["Kind"] in ADVISORIES]
+        return [*self.problems, *advisories, *unused]
 
     @property
     def awaited_route(self) -> str:

@@ -119,6 +119,7 @@ class ContainerStatus(TypedDict, total=False):
     PID: int
     ExitCode: int
     ImageVolumes: list[str]
+    KilledAfter: int
 
 
 PortStatus = TypedDict("PortStatus", {"Ports": list[Port]}, total=False)
@@ -137,6 +138,7 @@ class TaskStatus(TypedDict):
     State: str
     Message: NotRequired[str]
     Err: NotRequired[str]
+    Warning: NotRequired[str]
     ContainerStatus: NotRequired[ContainerStatus]
     PortStatus: PortStatus
     Readiness: NotRequired[Readiness]

@@ -47,6 +47,11 @@ class Observed(Protocol):
         ...
 
     @property
+    def kills(self) -> Mapping[str, int]:
+        """How many tasks of each service this node has killed after their grace period, by the service's name."""
+        ...
+
+    @property
     def repairs(self) -> Mapping[str, int]:
         """How often this node has restored each part of the host's network configuration."""
         ...
@@ -169,6 +174,12 @@ class NodeCollector(Collector):
         for service, count in self._node.early_ends.items():
             ends.add_metric([service], count)
         yield ends
+        kills = CounterMetricFamily(
+            "swarm_agent_killed_tasks", "Tasks that were killed after their stop_grace_period", labels=["service_name"]
+        )
+        for service, count in self._node.kills.items():
+            kills.add_metric([service], count)
+        yield kills
         repairs = CounterMetricFamily(
             "swarm_agent_network_repairs",
             "Rules, routes or links restored after another program's change",

@@ -130,6 +130,10 @@ class LocalNodeApi:
         return self._member.early_ends if self._member is not None else {}
 
     @property
+    def kills(self) -> Mapping[str, int]:
+        return self._member.kills if self._member is not None else {}
+
+    @property
     def repairs(self) -> Mapping[str, int]:
         return self._member.repairs.counts if self._member is not None else {}
 

@@ -205,6 +205,10 @@ class Member:
         return self._agent.early_ends
 
     @property
+    def kills(self) -> Mapping[str, int]:
+        return self._agent.kills
+
+    @property
     def removal(self) -> str:
         """The error for the user if a manager has reported that this node was removed; else empty."""
         return self._agent.removal

@@ -2,7 +2,8 @@
 
 from collections.abc import Mapping
 
-from core.model import ContainerStatus, Network, Readiness, Task, TaskStatus
+from core.model import ContainerStatus, Network, Readiness, Task
+from core.settings import kills
 from manager.queries.clients import is_shown_as_canary
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
@@ -24,7 +25,7 @@ def show_without_spec(task: Task, networks: Mapping[str, Network]) -> api.TaskWi
         "Labels": {},
         "ServiceID": task.service_id,
         **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_shown_as_canary(task)),
-        "Status": _show_status(task.status),
+        "Status": _show_status(task),
         "DesiredState": task.desired_state.name.lower(),
         **omit_zero(NetworksAttachments=show_attachments(task, networks)),
         **omit_zero(GenericResources=show_generic(task.generic)),
@@ -40,7 +41,7 @@ def show_short_task(task: Task) -> api.ShortTask:
         "ServiceID": task.service_id,
         **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_shown_as_canary(task)),
         "Image": task.spec.container.image,
-        "Status": _show_status(task.status),
+        "Status": _show_status(task),
         "DesiredState": task.desired_state.name.lower(),
         **_show_run_and_group(task),
     }
@@ -55,11 +56,13 @@ def _show_run_and_group(task: Task) -> api.TaskRun:
     )
 
 
-def _show_status(status: TaskStatus) -> api.TaskStatus:
+def _show_status(task: Task) -> api.TaskStatus:
+    """Docker lacks the fields `Warning` and `Readiness`."""
+    status = task.status
     return {
         "Timestamp": show_time(status.timestamp),
         "State": status.state.name.lower(),
-        **omit_zero(Message=status.message, Err=status.err),
+        **omit_zero(Message=status.message, Err=status.err, Warning=kills.report(task)),
         **omit_none(ContainerStatus=_show_container(status.container) if status.container else None),
         "PortStatus": omit_zero(Ports=show_ports(status.ports)),
         **omit_none(Readiness=_show_readiness(status.readiness) if status.readiness else None),
@@ -67,7 +70,6 @@ def _show_status(status: TaskStatus) -> api.TaskStatus:
 
 
 def _show_readiness(found: Readiness) -> api.Readiness:
-    """Docker lacks this field."""
     data: api.Readiness = omit_zero(
         Port=found.port, Address=found.address, Status=found.http_status, OpenPorts=list(found.open_ports)
     )
@@ -79,5 +81,5 @@ def _show_container(container: ContainerStatus) -> api.ContainerStatus:
         "ContainerID": container.container_id,
         "PID": container.pid,
         "ExitCode": container.exit_code,
-        **omit_zero(ImageVolumes=list(container.image_volumes)),
+        **omit_zero(ImageVolumes=list(container.image_volumes), KilledAfter=container.killed_after),
     }

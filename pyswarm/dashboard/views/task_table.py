@@ -73,9 +73,9 @@ def show_state(cluster: Cluster, task: api.ShortTask) -> View:
 
 
 def error_of(task: api.ShortTask) -> str:
-    """Return why the task has failed or waits; empty for a task that runs."""
+    """Return why the task has failed, was killed or waits; empty for a task that runs."""
     status = task["Status"]
-    return str(status.get("Err", "")) if status["State"] != "running" else ""
+    return str(status.get("Err") or status.get("Warning", "")) if status["State"] != "running" else ""
 
 
 def _show_error(slot: Slot) -> Cell:

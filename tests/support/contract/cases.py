@@ -180,6 +180,23 @@ async def task_is_stopped_with_its_signal_and_grace_period(node: Node) -> None:
 
 
 @case
+async def only_a_kill_after_the_grace_period_is_recorded(node: Node) -> None:
+    loop = "echo up; while :; do sleep 0.1; done"
+    for script, grace, killed_after in (
+        (loop, SECOND, SECOND),
+        (f"trap 'exit 137' TERM; {loop}", 60 * SECOND, 0),
+        (loop, 0, 0),
+    ):
+        task = make_task("sh", "-c", script, stop_grace_period=grace)
+        await node.run(task)
+        await anext(node.worker.tasks[task.id].controller.logs(LogOptions(follow=True)))
+        node.want(task, TaskState.SHUTDOWN)
+        status = await node.until(task, TaskState.SHUTDOWN)
+        assert (status.container.exit_code, status.killed_after, status.err) == (137, killed_after, "")
+    assert node.worker.kills == {"web": 1}
+
+
+@case
 async def log_options_select_lines(node: Node) -> None:
     task = make_task("sh", "-c", "for i in 1 2 3; do echo out $i; done; sleep 0.2; echo err >&2")
     await node.run(task)

@@ -36,6 +36,7 @@ from core.model import (
     TaskStatus,
 )
 from core.model.traffic import NO_REPORTS
+from core.settings.defaults import grace_period
 from core.settings.volumes import SHORTEST_INTERVAL
 from identity.certificates import root_fingerprint
 from manager.ca import signing
@@ -269,6 +270,10 @@ class InstantAgents:
         self.away: set[str] = set()
         """IDs of nodes whose agents do not renew their certificates."""
         self.stops_tasks = True
+        self.container = ContainerStatus("c" * 64, pid=4711)
+        """The status of each container that starts."""
+        self.kills_tasks = False
+        """Whether the tasks do not stop within their grace period."""
         self.image_errors: dict[str, str] = {}
         """By node id: why the node cannot store images."""
 
@@ -293,7 +298,9 @@ class InstantAgents:
         return None
 
     def _report(self, tx: Transaction, task: Task, state: TaskState, now: int) -> None:
-        container = ContainerStatus("c" * 64, pid=4711) if state >= TaskState.RUNNING else None
+        container = self.container if state >= TaskState.RUNNING else None
+        if state is TaskState.SHUTDOWN and self.kills_tasks:
+            container = replace(self.container, exit_code=137, killed_after=grace_period(task.spec.container))
         status = TaskStatus(now, state, _MESSAGES[state], container=container)
         tx.update(replace(task, status=status))
 

@@ -133,6 +133,12 @@ def test_service_page_shows_the_last_error_of_each_slot():
     assert shown["web.2"]["Last error"]["text"] == "task: non-zero exit (1)"
 
 
+def test_task_page_says_that_the_task_was_killed():
+    status = {"State": "shutdown", "Timestamp": JUST_NOW, "Warning": "killed after 10s: handle SIGTERM"}
+    killed = task("web", 1, "shutdown", Status=status, DesiredState="shutdown")
+    assert "killed after 10s" in texts(view(cluster([WEB], [node("w1")], [killed]), f"/task/{killed['ID']}"))
+
+
 def test_settings_show_what_the_last_update_has_changed():
     before = {**WEB["Spec"], "Mode": {"Replicated": {"Replicas": 5}}}
     shown = rows(view(cluster([{**WEB, "PreviousSpec": before}], [], []), "/service/web/settings"))

@@ -19,6 +19,7 @@ from core.model import (
     Volume,
 )
 from core.model.certificates import OWN
+from core.settings import kills
 from manager.queries.clients import is_shown_as_canary
 from manager.queries.tasks import is_wanted
 from manager.routing.certificates.keeper import names_needed_by
@@ -31,6 +32,7 @@ from pyswarm.daemon.api.history.service_changes import Step, created, removed, s
 from pyswarm.daemon.api.history.volume_changes import failed_runs, folder_steps, left_step, stop_reason, volume_steps
 from pyswarm.daemon.api.history.workload_changes import new_records, record_step, records_of, time_of
 
+_KILLED = "killed"
 _REPLACED_WITHIN = 5 * SECOND
 """If a task with volumes is not stopped within this time (ns) after its node went down, it waits for the node."""
 
@@ -233,6 +235,8 @@ class _Past:
             yield from _end(new)
         elif is_wanted(old) and not is_wanted(new) and before.state <= TaskState.RUNNING and self._service is not None:
             yield Step(STOPPED, self._stop_reason(self._service, new))
+        if now.killed_after and not before.killed_after:
+            yield Step(_KILLED, kills.report(new))
 
     def _stop_reason(self, service: Service, task: Task) -> str:
         """Return why the managers have stopped a task that had not ended."""
@@ -290,6 +294,8 @@ def _of_stored(changes: Sequence[Changes], stored: Stored, since: int) -> Iterat
             yield status.started_at, task, Step(STARTED)
         if status.state in ENDS and status.timestamp >= since:
             yield from ((status.timestamp, task, step) for step in _end(task))
+        if status.killed_after and status.timestamp >= since:
+            yield status.timestamp, task, Step(_KILLED, kills.report(task))
 
 
 def _stored_records(changes: Sequence[Changes], service: Service | None, since: int) -> Iterator[Occurrence]:

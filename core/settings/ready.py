@@ -42,7 +42,8 @@ class Settings:
         "Without a health check, a task runs only once it is ready on these TCP ports, like 8000,8443.",
         default=OFF, values="TCP ports, an empty text, or `off`")
     start_period: int = setting(START_PERIOD, _period, "duration",
-        "Shortest start period of a health check, unless the service states one.", default="0s")
+        "Shortest start period of a health check, unless the service states one. Until the task has been healthy, the "
+        "check also runs each second, unless it has a start interval.", default="0s")
     # fmt: on
 
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 
-from core.clock import MILLISECOND
+from core.clock import MILLISECOND, SECOND
 from core.model import HealthCheck, Peers, Readiness, ReadyState, Task, TaskState, TaskStatus
 from tests.support.contract.cases import case
 from tests.support.servers.engine_node import SLEEP, Node, make_task
@@ -21,6 +21,7 @@ printf 'Status: %s X\r\n\r\n' $(cat /status)
 END
 chmod +x /www/cgi-bin/a; touch /prepared; exec sleep 1000
 """
+START_PERIOD = {"pyswarm.ready.start-period": "5m"}
 LISTEN = "httpd -h /www -p "
 
 
@@ -94,10 +95,27 @@ async def first_task_without_a_route_runs_at_once_and_reports_its_port_later(nod
 async def health_check_takes_precedence_and_gets_the_start_period_of_the_label(node: Node) -> None:
     # With one retry, the first of the three failures would end the task.
     test = ("CMD-SHELL", "echo >> /checks; [ $(wc -l < /checks) -gt 3 ]")
-    labels = ROUTE | {"pyswarm.ready.start-period": "5m"}
+    labels = ROUTE | START_PERIOD
     check = HealthCheck(test, 200 * MILLISECOND, retries=1)
     status = await node.run(make_task(*SLEEP, health_check=check, template={"service_labels": labels}))
     assert status.state is TaskState.RUNNING, status.err
+
+
+@case
+async def first_checks_do_not_wait_for_the_interval_and_do_not_count_as_failures(node: Node) -> None:
+    test = ("CMD-SHELL", "echo >> /checks; [ $(wc -l < /checks) -gt 3 ]")
+    for start_period in (0, SECOND):
+        check = HealthCheck(test, 3600 * SECOND, start_period=start_period, retries=3)
+        status = await node.run(make_task(*SLEEP, health_check=check, template={"service_labels": START_PERIOD}))
+        assert status.state is TaskState.RUNNING, status.err
+
+
+@case
+async def failures_count_after_an_early_success(node: Node) -> None:
+    check = HealthCheck(("CMD", "mkdir", "/once"), 4 * SECOND, retries=1)
+    task = make_task(*SLEEP, health_check=check, template={"service_labels": START_PERIOD})
+    assert (await node.run(task)).state is TaskState.RUNNING
+    assert (await node.until(task, TaskState.FAILED)).err.startswith("unhealthy container")
 
 
 async def restarted_daemon_continues_to_wait_for_a_port(start: Callable[[], AbstractAsyncContextManager[Node]]) -> None:

@@ -32,11 +32,13 @@ from worker.executor.docker.config import (
     mount_config,
     published_ports,
 )
-from worker.executor.docker.health import health_of_state, why_unhealthy, with_start_period
+from worker.executor.docker.early_checks import EarlyChecks
+from worker.executor.docker.health import health_of_state, start_config, why_unhealthy
 from worker.executor.docker.run_options import is_about_tuning
 from worker.executor.docker.swarm_writers import SwarmWriters
 from worker.executor.docker.table import ContainerTable, DockerContainer, record_health
 from worker.executor.docker.volumes import remove_unused
+from worker.executor.health_checks import effective_check, has_early_checks
 from worker.executor.labels import CLUSTER_LABEL, NODE_LABEL
 from worker.network import Attachment
 from worker.network.default_route import corrections, run_inside
@@ -67,11 +69,11 @@ class DockerContainers(ContainerTable):
         options = task.spec.container.run_options or RunOptions()
         config = container_config(task, self._labels[CLUSTER_LABEL], self._labels[NODE_LABEL], version, new.attachments)
         config["Image"] = new.image
-        check = config.get("Healthcheck") or {}
-        if (period := settings_of(task.spec).ready.start_period) and "StartPeriod" not in check:
+        if period := settings_of(task.spec).ready.start_period:
             with ignoring(HTTPStatus.NOT_FOUND):  # then `create` raises NoImage
-                of_image = ((await self._engine.inspect_image(new.image)).get("Config") or {}).get("Healthcheck") or {}
-                config["Healthcheck"] = with_start_period(check, of_image, period, version) or None
+                of_image = (await self._engine.inspect_image(new.image)).get("Config") or {}
+                if check := effective_check(task.spec.container.health_check, of_image, period):
+                    config["Healthcheck"] = (config.get("Healthcheck") or {}) | start_config(check, version)
         files = (mount_config(mount, version) for mount in new.files)
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *files]
         if task.log_limit:
@@ -108,6 +110,7 @@ class DockerContainers(ContainerTable):
         pid, settings = details["State"]["Pid"], details["NetworkSettings"]
         await self._correct_routes(container, pid, attachments)
         record_health(container, health_of_state(details["State"]))
+        self._check_early(container, task, details.get("Config", {}))
         address = next(
             (found["IPAddress"] for found in (settings["Networks"] or {}).values() if found["IPAddress"]), ""
         )
@@ -172,6 +175,16 @@ class DockerContainers(ContainerTable):
     async def log_folders(self) -> Mapping[str, Path]:
         folder = Path((await self._engine.info())["DockerRootDir"], "containers")
         return {task_id: folder / container.id for task_id, container in self._by_task.items()}
+
+    def _check_early(self, container: Container, task: Task, config: Object) -> None:
+        """Start the early health checks if the task has them. `config` is the inspected container's Config."""
+        check = effective_check(task.spec.container.health_check, config, settings_of(task.spec).ready.start_period)
+        if check is None or not has_early_checks(task.spec, check) or container.id in self._early_checks:
+            return
+        job = asyncio.create_task(EarlyChecks(self._engine, container, config, check).run())
+        self._early_checks[container.id] = job
+        job.add_done_callback(lambda _: self._early_checks.pop(container.id))
+        container.ended.add_done_callback(lambda _: job.cancel())
 
     async def _start_created(self, container: Container, attachments: Sequence[Attachment]) -> None:
         try:

@@ -11,7 +11,6 @@ from worker.executor.containers import unhealthy_error
 from worker.task_errors import TaskError
 
 _START_INTERVAL_API = (1, 44)
-_START_INTERVAL = 5 * SECOND
 _DEFAULT_RETRIES = 3
 
 
@@ -43,20 +42,11 @@ def health_config(check: HealthCheck | None, api_version: tuple[int, int]) -> di
     return {key: value for key, value in config.items() if value}
 
 
-def with_start_period(
-    config: Mapping[str, Any], image: Mapping[str, Any], period: int, api_version: tuple[int, int]
-) -> Mapping[str, Any]:
-    """Return the engine's Healthcheck `config` with a start period of at least `period` (ns), if there is a check.
-
-    `image` is the image's Healthcheck. In a start period, the engine would check only every 5 s.
-    """
-    merged = {**image, **config}
-    if (merged.get("Test") or ["NONE"])[0] == "NONE":
-        return config
-    added = {"StartPeriod": max(period, merged.get("StartPeriod") or 0)}
-    if api_version >= _START_INTERVAL_API and 0 < merged.get("Interval", 0) < _START_INTERVAL:
-        added["StartInterval"] = merged.get("StartInterval") or merged["Interval"]
-    return {**config, **added}
+def start_config(check: HealthCheck, api_version: tuple[int, int]) -> dict[str, int]:
+    """Return the start period and start interval of an effective check, as far as the engine supports them."""
+    if api_version < _START_INTERVAL_API:
+        return {"StartPeriod": check.start_period}
+    return {"StartPeriod": check.start_period, "StartInterval": check.start_interval}
 
 
 def health_of_status(status: str) -> Health:

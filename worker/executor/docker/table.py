@@ -62,6 +62,8 @@ class ContainerTable:
         """Set when an event arrived late, because the engine may have dropped other events."""
         self._stops: dict[str, asyncio.Task[None]] = {}
         """Container id -> the asyncio task that stops the container."""
+        self._early_checks: dict[str, asyncio.Task[None]] = {}
+        """Container id -> the asyncio task that runs its early health checks."""
 
     async def find(self, task_id: str) -> Container | None:
         """Return the task's container, or None if it does not exist. Wait until the engine is connected."""
@@ -108,8 +110,8 @@ class ContainerTable:
                     self.on_change()
                 await asyncio.sleep(RECONNECT_DELAY)
         finally:
-            for stop in self._stops.values():
-                stop.cancel()
+            for job in (*self._stops.values(), *self._early_checks.values()):
+                job.cancel()
 
     async def _follow(self) -> None:
         async with self._engine.events(self._labels, since=int(time.time()) - OVERLAP) as events:

@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.model import HealthCheck
 from core.units import format_duration
 from worker.executor.containers import TIMED_OUT
+from worker.executor.health_checks import EARLY_INTERVAL, command_of, has_early_checks
 from worker.executor.native import health
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.health import CheckResult, Health, HealthStatus
@@ -22,7 +23,30 @@ RunCheck = Callable[[NativeContainer, Sequence[str], float], Awaitable[tuple[int
 
 
 async def keep_checking(container: NativeContainer, check: HealthCheck, run: RunCheck) -> None:
-    """Update the container's health until cancelled. A check that overlaps with a pause does not count."""
+    """Update the container's health until cancelled."""
+    async with asyncio.TaskGroup() as group:
+        if has_early_checks(container.task.spec, check):
+            group.create_task(_check_early(container, check, run))
+        group.create_task(_check_regularly(container, check, run))
+
+
+async def _check_early(container: NativeContainer, check: HealthCheck, run: RunCheck) -> None:
+    """Continue the frequent checks after the start period, until the first success. Their failures do not count."""
+    age = time.time_ns() - container.state.started_at
+    await asyncio.sleep((check.start_period - age) / SECOND)
+    while True:
+        await asyncio.sleep(EARLY_INTERVAL / SECOND)
+        if container.health.status is not HealthStatus.STARTING:
+            return
+        if container.is_paused:
+            continue
+        result = await _result(container, check, run)
+        if result.exit_code == 0:
+            _record(container, check, result)
+
+
+async def _check_regularly(container: NativeContainer, check: HealthCheck, run: RunCheck) -> None:
+    """Run the check at its intervals. A check that overlaps with a pause does not count."""
     started_at = container.state.started_at
     while True:
         await asyncio.sleep(health.delay(container.health, check, time.time_ns() - started_at) / SECOND)
@@ -32,11 +56,16 @@ async def keep_checking(container: NativeContainer, check: HealthCheck, run: Run
         result = await _result(container, check, run)
         if result.exit_code and (pause_count != container.pause_count or container.is_paused):
             continue
-        before, container.health = container.health, health.after(container.health, check, result, started_at)
-        if container.health.status is not before.status:
-            save(container)
-            container.record_health(container.health.status is HealthStatus.HEALTHY)
-            container.emit(f"health_status: {container.health.status}")
+        _record(container, check, result)
+
+
+def _record(container: NativeContainer, check: HealthCheck, result: CheckResult) -> None:
+    before = container.health
+    container.health = health.after(before, check, result, container.state.started_at)
+    if container.health.status is not before.status:
+        save(container)
+        container.record_health(container.health.status is HealthStatus.HEALTHY)
+        container.emit(f"health_status: {container.health.status}")
 
 
 def save(container: NativeContainer) -> None:
@@ -57,9 +86,7 @@ def restore(container: NativeContainer) -> None:
 async def _result(container: NativeContainer, check: HealthCheck, run: RunCheck) -> CheckResult:
     start = time.time_ns()
     try:
-        code, data = await run(
-            container, health.command_of(check, container.record.image_config), check.timeout / SECOND
-        )
+        code, data = await run(container, command_of(check, container.record.image_config), check.timeout / SECOND)
         output = data[: health.LONGEST_OUTPUT].decode(errors="replace")
     except TimeoutError:
         code, output = health.NOT_RUN, f"{TIMED_OUT} ({format_duration(check.timeout)})"

@@ -8,9 +8,10 @@ from typing import Any
 from core.model import Mount, Task
 from core.settings.service import settings_of
 from worker.executor.containers import Container
+from worker.executor.health_checks import effective_check
 from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.folder import TaskFolder
-from worker.executor.native.health import Health, effective_check
+from worker.executor.native.health import Health
 from worker.executor.native.records import Record, State, Status
 from worker.executor.native.runtime import Runtime
 from worker.task_errors import TaskError

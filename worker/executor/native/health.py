@@ -1,19 +1,14 @@
 """Decides when a container's health check runs, and what its results mean. The rules are the Docker Engine's."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from core.clock import SECOND
 from core.model import HealthCheck
 
 NOT_RUN = -1
 """The exit code of a check that has timed out or could not be started."""
 LONGEST_OUTPUT = 4096
-_INTERVAL = _TIMEOUT = 30 * SECOND
-_START_INTERVAL = 5 * SECOND
-_RETRIES = 3
 _LOG_ENTRIES = 5
 
 
@@ -37,33 +32,6 @@ class Health:
     failing_streak: int = 0
     log: tuple[CheckResult, ...] = ()
     """The last results; the newest is the last."""
-
-
-def effective_check(
-    own: HealthCheck | None, image_config: Mapping[str, Any], start_period: int = 0
-) -> HealthCheck | None:
-    """Return the check with each value from the task, else from the image, else the default. None if there is none.
-
-    If the task has no start period, it is at least `start_period` (ns).
-    """
-    own, image = own or HealthCheck(), image_config.get("Healthcheck") or {}
-    test = tuple(own.test or image.get("Test") or ())
-    if test[:1] not in (("CMD",), ("CMD-SHELL",)):
-        return None
-    interval = own.interval or image.get("Interval") or _INTERVAL
-    return HealthCheck(
-        test=test,
-        interval=interval,
-        timeout=own.timeout or image.get("Timeout") or _TIMEOUT,
-        start_period=own.start_period or max(image.get("StartPeriod") or 0, start_period),
-        start_interval=own.start_interval or image.get("StartInterval") or min(interval, _START_INTERVAL),
-        retries=own.retries or image.get("Retries") or _RETRIES,
-    )
-
-
-def command_of(check: HealthCheck, image_config: Mapping[str, Any]) -> tuple[str, ...]:
-    shell = image_config.get("Shell") or ("/bin/sh", "-c")
-    return (*shell, *check.test[1:]) if check.test[0] == "CMD-SHELL" else check.test[1:]
 
 
 def is_in_start_period(health: Health, check: HealthCheck, age: int) -> bool:

@@ -12,6 +12,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import ContainerSpec, HealthCheck, Mount, MountType, PortConfig, Task, TaskSpec
+from worker.executor.health_checks import command_of, effective_check
 from worker.executor.native import health, process
 from worker.executor.native.cgroups import layout
 from worker.executor.native.health import CheckResult, Health, HealthStatus
@@ -82,12 +83,12 @@ def test_health_log_keeps_the_last_five_results() -> None:
 
 def test_each_value_of_a_check_comes_from_the_task_the_image_or_the_default() -> None:
     image = {"Healthcheck": {"Test": ["CMD-SHELL", "probe"], "Interval": 9, "Retries": 7}, "Shell": ["bash", "-c"]}
-    check = health.effective_check(HealthCheck(interval=2), image)
+    check = effective_check(HealthCheck(interval=2), image)
     assert check == HealthCheck(("CMD-SHELL", "probe"), interval=2, timeout=30 * SECOND, start_interval=2, retries=7)
-    assert health.command_of(check, image) == ("bash", "-c", "probe")
-    assert health.command_of(CHECK, image) == ("true",)
-    assert health.effective_check(HealthCheck(("NONE",)), image) is None
-    assert health.effective_check(HealthCheck(interval=2), {"Healthcheck": None}) is None
+    assert command_of(check, image) == ("bash", "-c", "probe")
+    assert command_of(CHECK, image) == ("true",)
+    assert effective_check(HealthCheck(("NONE",)), image) is None
+    assert effective_check(HealthCheck(interval=2), {"Healthcheck": None}) is None
 
 
 @pytest.mark.parametrize(

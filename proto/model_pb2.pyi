@@ -2576,6 +2576,34 @@ class Service(_message.Message):
 Global___Service: _TypeAlias = Service  # noqa: Y015
 
 @_typing.final
+class HiddenFiles(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    EXAMPLE_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    target: _builtins.str
+    count: _builtins.int
+    example: _builtins.str
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        target: _builtins.str = ...,
+        count: _builtins.int = ...,
+        example: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "example", b"example", "target", b"target", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HiddenFiles: _TypeAlias = HiddenFiles  # noqa: Y015
+
+@_typing.final
 class ContainerStatus(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2585,6 +2613,7 @@ class ContainerStatus(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
     KILLED_AFTER_FIELD_NUMBER: _builtins.int
+    HIDDEN_FILES_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -2592,6 +2621,8 @@ class ContainerStatus(_message.Message):
     killed_after: _builtins.int
     @_builtins.property
     def image_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def hidden_files(self) -> _containers.RepeatedCompositeFieldContainer[Global___HiddenFiles]: ...
     def __init__(
         self,
         *,
@@ -2601,10 +2632,11 @@ class ContainerStatus(_message.Message):
         address: _builtins.str = ...,
         image_volumes: _abc.Iterable[_builtins.str] | None = ...,
         killed_after: _builtins.int = ...,
+        hidden_files: _abc.Iterable[Global___HiddenFiles] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

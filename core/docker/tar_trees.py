@@ -10,7 +10,7 @@ import os
 import shutil
 import stat
 import tarfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO, NamedTuple
 
@@ -78,14 +78,19 @@ def _pack_file(folder: int, name: str, entry: tarfile.TarInfo, status: os.stat_r
 
 
 def unpack(
-    archive: tarfile.TarFile, folder: int, root_name: str = "", keeps_owners: bool = False, owner: Owner | None = None
+    archive: tarfile.TarFile,
+    folder: int,
+    root_name: str = "",
+    keeps_owners: bool = False,
+    owner: Owner | None = None,
+    entries: Iterable[tarfile.TarInfo] | None = None,
 ) -> None:
-    """Write the archive's entries into the open `folder`. Raises OSError and TarError.
+    """Write the archive's `entries`, by default all, into the open `folder`. Raises OSError and TarError.
 
     `root_name` replaces the first part of each path. With `keeps_owners`, files get `owner`, or else their owners in
     the archive; without it, they lose the bits setuid and setgid. A file is replaced only when its content is complete.
     """
-    _Unpacker(archive, folder, root_name, keeps_owners, owner).write_all()
+    _Unpacker(archive, folder, root_name, keeps_owners, owner).write_all(archive if entries is None else entries)
 
 
 class _Unpacker(NamedTuple):
@@ -97,10 +102,10 @@ class _Unpacker(NamedTuple):
     keeps_owners: bool
     owner: Owner | None
 
-    def write_all(self) -> None:
+    def write_all(self, entries: Iterable[tarfile.TarInfo]) -> None:
         folders = []
         devices = []
-        for entry in self.archive:
+        for entry in entries:
             parts = self._parts_of(entry.name)
             if not parts:
                 continue

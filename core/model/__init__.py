@@ -138,6 +138,7 @@ from core.model.states import (
 from core.model.status import (
     CanaryStatus,
     ContainerStatus,
+    HiddenFiles,
     JobStatus,
     ManagerStatus,
     NodeDescription,
@@ -229,6 +230,7 @@ __all__ = [
     "GatewaySpec",
     "GenericResource",
     "HealthCheck",
+    "HiddenFiles",
     "Hook",
     "HostPath",
     "HostPathSpec",

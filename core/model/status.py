@@ -158,6 +158,17 @@ class JobStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class HiddenFiles:
+    """Files that a task's image has changed or added, and that a volume at their folder hides."""
+
+    volume: str = ""
+    target: str = ""
+    count: int = 0
+    example: str = ""
+    """The path of one of them, below `target`."""
+
+
+@dataclass(frozen=True, slots=True)
 class ContainerStatus:
     container_id: str = ""
     pid: int = 0
@@ -168,6 +179,7 @@ class ContainerStatus:
     """The paths of the image's `VOLUME` instructions."""
     killed_after: int = 0
     """The grace period (ns), if the container had not stopped by its end and was killed; else 0."""
+    hidden_files: tuple[HiddenFiles, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

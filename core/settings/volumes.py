@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.levels import LEVEL_0_3
-from core.model import Mount, TaskSpec
+from core.model import Mount, MountType, TaskSpec, VolumeOptions
 from core.settings.label_families import Family, boolean, setting
 from core.units import parse_duration
 
@@ -33,6 +33,7 @@ BACKUP_MODE = PREFIX + "backup-mode"
 BACKUP_BEFORE = PREFIX + "backup-before"
 BACKUP_ON_MIGRATION = PREFIX + "backup-on-migration"
 STANDBY = PREFIX + "standby"
+FROM_IMAGE = PREFIX + "from-image"
 MOVE_ON_DRAIN = "pyswarm.move-volumes"
 """If a drained node has this label with the value `true`, all its volumes move to other nodes."""
 
@@ -76,6 +77,14 @@ class Policy(StrEnum):
 class Sharing(StrEnum):
     ONE = "one"
     ALL = "all"
+
+
+class FromImage(StrEnum):
+    """What a node does if a volume hides files that an image has changed."""
+
+    WARN = "warn"
+    ADD = "add"
+    IGNORE = "ignore"
 
 
 class BackupMode(StrEnum):
@@ -128,15 +137,28 @@ def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
 
 
 def without_volume_settings(spec: TaskSpec) -> TaskSpec:
-    """Return `spec` without the labels that are settings of volumes. A change of these labels restarts no task."""
+    """Return `spec` without the labels that are settings of volumes. A change of these labels restarts no task.
+
+    Only `from-image=add` stays, because it takes effect at a task's start.
+    """
 
     def plain(mount: Mount) -> Mount:
         if mount.volume is None:
             return mount
         labels = {key: value for key, value in mount.volume.labels.items() if not key.startswith(PREFIX)}
+        if from_image(mount) is FromImage.ADD:
+            labels[FROM_IMAGE] = FromImage.ADD
         return replace(mount, volume=replace(mount.volume, labels=labels))
 
     return replace(spec, container=replace(spec.container, mounts=tuple(map(plain, spec.container.mounts))))
+
+
+def from_image(mount: Mount) -> FromImage:
+    """Return the volume's setting, or IGNORE unless the mount is a writable named volume that an image may fill."""
+    options = mount.volume or VolumeOptions()
+    if mount.type is not MountType.VOLUME or not mount.source or mount.read_only or options.no_copy or mount.files:
+        return FromImage.IGNORE
+    return settings_of(options.labels).from_image
 
 
 def parse_policy(text: str) -> Policy:
@@ -268,6 +290,9 @@ class Settings:
     standby: StandbyPlan | None = setting(STANDBY, _standby, "plan",
         "Keep a copy on a second node, and renew it at an interval, like 5m or '5m node=w2', or off.", default=_OFF,
         values="`INTERVAL [node=NODE]`, `off`")
+    from_image: FromImage = setting(FROM_IMAGE, partial(_choice, FromImage), "",
+        "Whether a new image's [files at the mount's target](volumes.md#files-of-the-image) cause a warning, are added "
+        "to the volume, or are ignored.", default="warn", values="`warn`, `add`, `ignore`")
     # fmt: on
 
 

@@ -9,6 +9,7 @@ from core.settings.routes import ROUTER_NAME, is_router
 from core.words import pluralize
 from manager.diagnosis import sidecars
 from manager.diagnosis.failures import failures, not_restarted
+from manager.diagnosis.hidden_files import of_hidden_files
 from manager.diagnosis.kills import of_kills
 from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unplaced
@@ -70,6 +71,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if not is_sidecar(service):
         found += _replicas(view, service, live, found)
     found += of_kills(view, service, now)
+    found += of_hidden_files(service, up_to_date)
     if any(item.severity is Severity.ERROR for item in found):
         # The next task of a crash loop is always about to start, or has just started.
         found = [item for item in found if item.severity is not Severity.PROGRESS and item.code is not Code.RUNNING]

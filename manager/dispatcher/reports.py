@@ -7,7 +7,7 @@ from functools import lru_cache
 
 from core.codec import decode
 from core.errors import InvalidArgument, PermissionDenied
-from core.model import Task, TaskState, TaskStatus
+from core.model import HiddenFiles, Task, TaskState, TaskStatus
 from core.settings.ready import MAX_OPEN_PORTS
 from manager.state.store import Transaction, View
 from proto import dispatcher_pb2 as pb
@@ -84,6 +84,9 @@ def _checked(status: TaskStatus) -> TaskStatus:
         if container.image_volumes:  # an image decides these, so they are cut and not refused
             paths = tuple(path for path in container.image_volumes if _bytes(path) <= _MAX_NAME)[:_MAX_VOLUMES]
             status = replace(status, container=replace(container, image_volumes=paths))
+    if status.container is not None and status.container.hidden_files:
+        hidden = tuple(map(_shortened, status.container.hidden_files[:_MAX_VOLUMES]))
+        status = replace(status, container=replace(status.container, hidden_files=hidden))
     if (readiness := status.readiness) is not None:
         if len(readiness.open_ports) > MAX_OPEN_PORTS:
             raise InvalidArgument("a status has too many open ports")
@@ -93,6 +96,10 @@ def _checked(status: TaskStatus) -> TaskStatus:
     if len(status.ports) > _MAX_PORTS or any(_bytes(text) > _MAX_NAME for text in texts):
         raise InvalidArgument("a status has too many ports, or the name of a port is too long")
     return replace(status, message=_shared(status.message[:MAX_TEXT]), err=status.err[:MAX_TEXT])
+
+
+def _shortened(hidden: HiddenFiles) -> HiddenFiles:
+    return HiddenFiles(hidden.volume[:_MAX_NAME], hidden.target[:_MAX_NAME], hidden.count, hidden.example[:_MAX_NAME])
 
 
 @lru_cache(maxsize=64)

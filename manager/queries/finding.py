@@ -102,6 +102,8 @@ class Code(StrEnum):
     """An image that the cluster stores lacks copies."""
     VOLUME = "volume"
     """A volume's data, backup or standby copy needs attention."""
+    HIDDEN_FILES = "hidden-files"
+    """A volume hides files that the service's image has changed or added."""
     VOLUME_TRANSFER = "volume-transfer"
     """A volume is being moved or restored."""
     PATH = "path"
@@ -144,7 +146,7 @@ class Code(StrEnum):
 
 OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
 """These findings quote a node's reports, which name the objects of all teams."""
-ADVISORIES = (Code.KILLED,)
+ADVISORIES = (Code.KILLED, Code.HIDDEN_FILES)
 """These warnings never explain why tasks do not run."""
 
 

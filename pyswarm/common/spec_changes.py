@@ -9,7 +9,8 @@ from core.docker.project_files import CONTENT_LABEL, FILES_LABEL
 from core.host_addresses import with_address
 from core.settings.routes import settings_of, valid_routes, without_routes
 from core.settings.run_options import OPTIONS, Kind
-from core.settings.volumes import PREFIX, own_labels
+from core.settings.volumes import PREFIX, FromImage, own_labels
+from core.settings.volumes import settings_of as volume_settings
 from core.units import format_duration, format_size
 from pyswarm.common import api
 from pyswarm.common.references import ID_KEY, LIST_KEY, NAME_KEY, file_references
@@ -154,6 +155,7 @@ def _comparable(spec: api.ServiceSpec, network_names: Mapping[str, str]) -> Mapp
     mounts = stated.get("Mounts") or ()
     container["Mounts"] = [_without_settings(mount) for mount in mounts]
     container["ProjectFiles"] = {mount["Target"]: _short_files(mount) for mount in mounts if mount.get("Files")}
+    container["AddsImageFiles"] = [mount["Target"] for mount in mounts if _adds_image_files(mount)]
     volumes = {mount.get("Source"): {"Labels": own_labels(_labels(mount))} for mount in mounts}
     variables = [variable.partition("=") for variable in stated.get("Env") or ()]
     # An entry without "=" removes the image's variable.
@@ -211,6 +213,12 @@ def _short_port(port: api.Port) -> str:
 
 def _labels(mount: api.Mount) -> Mapping[str, str]:
     return (mount.get("VolumeOptions") or {}).get("Labels") or {}
+
+
+def _adds_image_files(mount: api.Mount) -> bool:
+    if mount.get("ReadOnly") or mount.get("Files") or (mount.get("VolumeOptions") or {}).get("NoCopy"):
+        return False
+    return volume_settings(_labels(mount)).from_image is FromImage.ADD
 
 
 def _items(value: object) -> list[object]:

@@ -146,6 +146,12 @@ class Engine:
         async with self._stream("GET", f"/containers/{_quoted(container_id)}/logs", query) as response:
             yield response.content.iter_any()
 
+    @asynccontextmanager
+    async def archive(self, container_id: str, path: str) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Yield a tar archive of the container's `path`."""
+        async with self._stream("GET", f"/containers/{_quoted(container_id)}/archive", {"path": path}) as response:
+            yield response.content.iter_any()
+
     async def create_exec(self, container: str, command: Sequence[str], **options: object) -> str:
         """Return the id of a new exec instance without terminal and input. `options` are added to its config."""
         config = {"Cmd": command, "AttachStdout": True, "AttachStderr": True, **options}

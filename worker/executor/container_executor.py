@@ -11,6 +11,7 @@ from worker.executor.backend import Backend
 from worker.executor.controller import ContainerController, Shared
 from worker.executor.files import TaskFiles
 from worker.executor.hooks import Hooks
+from worker.executor.image_files import ImageFiles
 from worker.executor.pulls import Pulls
 from worker.executor.sockets import SocketMounts
 from worker.images import Puller
@@ -62,6 +63,7 @@ class ContainerExecutor:
             hooks=Hooks(backend.execs, hook_records) if hook_records else None,
             proxy=proxy,
             first_copies=first_copies,
+            image_files=ImageFiles(backend.containers, backend.volumes),
         )
 
     def resume(self, task_ids: Collection[str]) -> None:

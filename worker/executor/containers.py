@@ -201,6 +201,15 @@ class Containers(Protocol):
         """Return the host's paths that the container mounts; none if it was removed."""
         ...
 
+    async def image_id(self, container: Container) -> str: ...
+
+    async def pack_image_folder(self, container: Container, path: str, write: Callable[[bytes], None]) -> None:
+        """Pass a tar archive of the content that the container's image has in `path` to `write`, in any thread.
+
+        Pass nothing if the image has no such folder. Mounts and the container's changes are left out.
+        """
+        ...
+
     async def why_ended(self, container: Container) -> str:
         """Return the reason for an exit code other than 0, such as `OUT_OF_MEMORY`; empty if it is unknown."""
         ...

@@ -25,7 +25,8 @@ from worker.executor.backend import Backend
 from worker.executor.containers import Container, ContainerGone, MainContainer, NewContainer, NoImage, StartError
 from worker.executor.files import TaskFiles
 from worker.executor.hooks import HookError, Hooks
-from worker.executor.machine import Observed
+from worker.executor.image_files import ImageFiles
+from worker.executor.machine import Observed, is_final
 from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
@@ -54,6 +55,7 @@ class Shared:
     slots: asyncio.Semaphore
     """Limits how many containers are created, started or removed at the same time."""
     node_id: str
+    image_files: ImageFiles
     volume_guard: VolumeGuard = dataclasses.field(default_factory=NoVolumeGuard)
     sockets: SocketMounts | None = None
     project: ProjectMounts | None = None
@@ -81,6 +83,8 @@ class ContainerController:
         self._has_health_check = False
         self._killed_after = 0
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
+        if not is_final(task.status.state):
+            shared.image_files.register(task, self._templates.task)
 
     @property
     def observed(self) -> Observed:
@@ -89,6 +93,8 @@ class ContainerController:
     async def prepare(self) -> None:
         if await self._find() is None:
             await self._prepare()
+        if self._task.spec.container.mounts:
+            await self._run_change(self._compare_image_files)
         if is_one_off(self._task) and (container := await self._find()):  # its client attaches before the start
             self._observed = Observed(ContainerStatus(container_id=container.id))
 
@@ -124,6 +130,7 @@ class ContainerController:
         await asyncio.wait((container.healthy, container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
         if (check := self._readiness_check()) is not None:
             await self._wait_until_ready(container, check)
+        await self._find_hidden_files()
         await self._check(container)
 
     async def started(self) -> None:
@@ -164,6 +171,7 @@ class ContainerController:
             container.stopped = True
             if container.started and container.ended.done() and (code := container.ended.result()) is not None:
                 self._record_exit(container, code)
+        await self._shared.image_files.after_end(self._task.id)
         await self._remove_files()
 
     async def remove(self) -> None:
@@ -191,6 +199,16 @@ class ContainerController:
         spec = self._task.spec.container
         self._image = await self._shared.pulls.pull(spec.image, spec.registry_auth, self._options.platform)
         self._shared.pull_policy.record(spec, time.monotonic_ns())
+
+    async def _compare_image_files(self) -> None:
+        if (container := await self._find()) is not None:
+            await self._shared.image_files.compare(await self._templates.task(), container)
+
+    async def _find_hidden_files(self) -> None:
+        hidden = await self._shared.image_files.hidden(await self._templates.task())
+        if hidden and self._observed.container is not None:
+            status = dataclasses.replace(self._observed.container, hidden_files=hidden)
+            self._observed = dataclasses.replace(self._observed, container=status)
 
     def _proxy(self) -> Proxy:
         if self._shared.proxy is None:
@@ -400,6 +418,8 @@ class ContainerController:
         container = await self._find()
         if container is None:
             raise ContainerGone
+        if not container.started:
+            await self._shared.image_files.add(await self._templates.task(), container)
         try:
             running = await self._containers.start(container, self._task, self._attachments)
         except StartError as error:

@@ -16,14 +16,17 @@ class Templates:
     def __init__(self, describe: Callable[[], Awaitable[NodeDescription]], task: Task) -> None:
         self._describe = describe
         self._task = task
+        self._expanded: Task | None = None
 
     async def task(self) -> Task:
         if not has_templates(self._task.spec.container):
             return self._task
-        try:
-            return await asyncio.to_thread(expand, self._task, await self._describe())
-        except TemplateError as error:
-            raise TaskError(f"invalid template: {error.reason}") from error
+        if self._expanded is None:
+            try:
+                self._expanded = await asyncio.to_thread(expand, self._task, await self._describe())
+            except TemplateError as error:
+                raise TaskError(f"invalid template: {error.reason}") from error
+        return self._expanded
 
     async def payload(
         self, item: SecretOrConfig, secrets_and_configs: Mapping[SecretOrConfigKey, SecretOrConfig]

@@ -19,7 +19,7 @@ import pytest
 
 from core.event_loop import run_on_event_loop
 from pyswarm.tools.dev.image import FULL_NAME, built_from_busybox
-from tests.support.contract import cases, readiness, sidecars, views
+from tests.support.contract import cases, image_files, readiness, sidecars, views
 from tests.support.servers.engine import PrivateEngine, remove_cgroups
 from tests.support.servers.engine_node import Node, running
 from worker.database import MemoryDatabase
@@ -133,6 +133,7 @@ async def _run_cases(kind: str, folder: Path, cgroup: str, url: str, with_cases:
 
 def _main(kind: str, folder: Path, cgroup: str, with_cases: bool, seeds: list[str]) -> None:
     images = [(sidecars.IMAGE_WITH_VOLUME, built_from_busybox()), (views.IMAGE, views.image())]
+    images += image_files.images()
     if kind == "docker":
         with closing(PrivateEngine()) as engine:
             for name, root in images:

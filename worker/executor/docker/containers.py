@@ -1,7 +1,8 @@
 """Creates, starts, stops and reads the containers of tasks. Implements `worker.executor.containers.Containers`."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping, Sequence
+import zlib
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from http import HTTPStatus
 from pathlib import Path
@@ -147,6 +148,25 @@ class DockerContainers(ContainerTable):
         with suppress(EngineError):  # the container was removed
             return [mount["Source"] for mount in (await self._engine.inspect(container.id))["Mounts"]]
         return ()
+
+    async def image_id(self, container: Container) -> str:
+        return str((await self._engine.inspect(container.id))["Image"])
+
+    async def pack_image_folder(self, container: Container, path: str, write: Callable[[bytes], None]) -> None:
+        """Read the folder from a second container of the image, which has no mounts and never starts."""
+        name = f"pyswarm-files-{container.id[:12]}-{zlib.crc32(path.encode()):08x}"
+        config = {"Image": await self.image_id(container), "Entrypoint": ["none"], "NetworkDisabled": True}
+        with ignoring(HTTPStatus.NOT_FOUND):  # a killed daemon may have left it
+            await self._engine.remove(name)
+        try:
+            await self._engine.create(name, config)
+            with ignoring(HTTPStatus.NOT_FOUND):
+                async with self._engine.archive(name, f"{path}/.") as chunks:
+                    async for chunk in chunks:
+                        write(chunk)
+        finally:
+            with ignoring(HTTPStatus.NOT_FOUND):
+                await self._engine.remove(name)
 
     async def why_ended(self, container: Container) -> str:
         if not (details := await self._details(container)):

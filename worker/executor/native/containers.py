@@ -34,6 +34,7 @@ from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.confinement.config import check_native
 from worker.executor.native.container import Listener, NativeContainer
 from worker.executor.native.folder import TaskFolder
+from worker.executor.native.image_folders import pack_image_folder
 from worker.executor.native.images.store import NativeImages
 from worker.executor.native.lifecycle import Lifecycle
 from worker.executor.native.mounts import require_source
@@ -215,6 +216,16 @@ class NativeContainers:
 
     async def mount_sources(self, container: Container) -> Sequence[str]:
         return [mount.source for mount in _own(container).task.spec.container.mounts]
+
+    async def image_id(self, container: Container) -> str:
+        return _own(container).record.image_id
+
+    async def pack_image_folder(self, container: Container, path: str, write: Callable[[bytes], None]) -> None:
+        own = _own(container)
+        async with own.changing:
+            if self._by_task.get(own.task.id) is not own:
+                raise ContainerGone
+            await asyncio.to_thread(pack_image_folder, own, path, write)
 
     async def why_ended(self, container: Container) -> str:
         state = _own(container).state

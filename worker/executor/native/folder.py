@@ -33,6 +33,11 @@ class TaskFolder:
         return self.path / "rootfs"
 
     @property
+    def image_root(self) -> Path:
+        """The container's image is mounted here for a moment, to open one of its folders."""
+        return self.path / "image" / "root"
+
+    @property
     def shm(self) -> Path:
         """The container's /dev/shm, if sidecars can use it. It is mounted as long as `rootfs`."""
         return self.path / "shm"

@@ -133,6 +133,7 @@ class Lifecycle:
         """Delete a task's folder and its unnamed volumes, after `tear_down`. Raises TemporaryError."""
         try:
             folder.record.unlink(missing_ok=True)  # without it, a new daemon continues the deletion
+            mounts.unmount(folder.image_root)
             await _delete(folder.path)
         except (OSError, TaskError) as error:
             raise TemporaryError(f"cannot remove the container: {error}") from error

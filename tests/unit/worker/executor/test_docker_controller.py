@@ -14,6 +14,7 @@ from worker.executor.containers import Container, StartError
 from worker.executor.controller import ContainerController, Shared
 from worker.executor.docker.containers import DockerContainers
 from worker.executor.files import TaskFiles
+from worker.executor.image_files import ImageFiles
 from worker.executor.machine import next_step, succeeded
 from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.network import NoNetworks
@@ -33,6 +34,7 @@ def controller_of(container: Container, files: TaskFiles, **calls: AsyncMock) ->
     containers = DockerContainers(Mock(**calls), "c", "n")
     containers.find = AsyncMock(return_value=container)
     shared = Shared(
+        image_files=ImageFiles(Mock(), Mock()),
         backend=Mock(containers=containers),
         pulls=Mock(),
         files=files,

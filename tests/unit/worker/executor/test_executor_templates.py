@@ -14,6 +14,7 @@ from core.model import Config, ConfigReference, ConfigSpec, ContainerSpec, NodeD
 from worker.executor import templates as module
 from worker.executor.controller import ContainerController, Shared
 from worker.executor.files import TaskFiles
+from worker.executor.image_files import ImageFiles
 from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.network import NoNetworks
 from worker.task_errors import TaskError
@@ -41,6 +42,7 @@ async def test_templates_are_expanded_outside_the_main_thread(
     secrets_and_configs = SecretsAndConfigs()
     secrets_and_configs.replace([Config(id="c1", spec=ConfigSpec(data=b"{{", templating="golang"))])
     shared = Shared(
+        image_files=ImageFiles(Mock(), Mock()),
         backend=Mock(
             describe=AsyncMock(return_value=NodeDescription(hostname="vm1")),
             containers=Mock(find=AsyncMock(return_value=None)),

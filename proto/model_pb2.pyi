@@ -5748,6 +5748,7 @@ class ReleaseOptions(_message.Message):
     CLIENT_HOST_FIELD_NUMBER: _builtins.int
     BY_FIELD_NUMBER: _builtins.int
     ORIGIN_FIELD_NUMBER: _builtins.int
+    COMMIT_TIME_FIELD_NUMBER: _builtins.int
     is_ordered: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -5757,6 +5758,7 @@ class ReleaseOptions(_message.Message):
     client_user: _builtins.str
     client_host: _builtins.str
     by: _builtins.str
+    commit_time: _builtins.int
     @_builtins.property
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5775,10 +5777,11 @@ class ReleaseOptions(_message.Message):
         client_host: _builtins.str = ...,
         by: _builtins.str = ...,
         origin: Global___Origin | None = ...,
+        commit_time: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "keep_paused", b"keep_paused", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "keep_paused", b"keep_paused", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

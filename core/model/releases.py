@@ -38,6 +38,7 @@ class ReleaseOptions:
     by: str = ""
     """Like `Service.changed_by`."""
     origin: Origin | None = None
+    commit_time: int = 0
 
 
 @dataclass(frozen=True, slots=True)

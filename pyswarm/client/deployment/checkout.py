@@ -6,9 +6,11 @@ import zlib
 from collections.abc import Mapping
 from pathlib import Path
 
+from core.clock import SECOND
 from pyswarm.common import api
 
 _COMMIT = "# branch.oid "
+_COMMIT_ID = re.compile("[0-9a-f]{40,64}")
 _GIT_SECONDS = 10
 _MAX_REMOTES = 20
 _WORKSPACES = ("GITHUB_WORKSPACE", "CI_PROJECT_DIR", "CI_WORKSPACE", "BUILD_SOURCESDIRECTORY", "WORKSPACE")
@@ -26,6 +28,26 @@ def commit_in(folder: Path) -> Mapping[str, object]:
         if commit != "(initial)":
             return {"Commit": commit, "Dirty": not all(line.startswith("#") for line in lines)}
     return {}
+
+
+def commit_time_in(folder: Path) -> int:
+    """Return when the commit of `folder` was made, in nanoseconds since 1970; 0 if there is none."""
+    seconds = _git(folder, "show", "--no-patch", "--no-show-signature", "--format=%ct", "HEAD", "--")
+    return int(seconds) * SECOND if seconds.isdecimal() else 0
+
+
+def is_older_than(folder: Path, commit: str, commit_time: int) -> bool:
+    """Return whether the commit of `folder` is older than `commit`, which was made at `commit_time` (ns; 0 if unknown).
+
+    The times decide only if neither descends from the other, as far as this clone knows. In CI, it is often shallow.
+    """
+    own = _git(folder, "rev-parse", "--verify", "--quiet", "HEAD")
+    if not own or own == commit or not _COMMIT_ID.fullmatch(commit):
+        return False
+    ancestor = _git(folder, "merge-base", own, commit)
+    if ancestor in (own, commit):
+        return ancestor == own
+    return 0 < commit_time_in(folder) < commit_time
 
 
 def origin_of(folder: Path) -> api.Origin:

@@ -12,6 +12,7 @@ from pyswarm.client.deployment.direct.sending import description
 from pyswarm.client.deployment.groups import independent_groups
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
+from pyswarm.client.deployment.overwrites import warn_of_overwrites
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
 from pyswarm.client.deployment.reporter import Reporter
@@ -39,6 +40,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
         lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
     )
     _warn_of_rights(desired, before, reporter)
+    warn_of_overwrites(client, desired, before, options, reporter)
     warn_of_side_effects(client, desired, restarted(client, desired, before), (), reporter)
     if options.is_safe:
         warn_of_moves(client, desired, before, reporter)

@@ -26,7 +26,7 @@ class DeployOptions(NamedTuple):
     has_releases: bool = False
     """Whether the cluster carries out releases. `with_cluster_settings` sets it."""
     stores_origin: bool = False
-    """Whether the cluster's releases store their project's origin. `with_cluster_settings` sets it."""
+    """Whether the cluster's releases store their project's origin and commit time. `with_cluster_settings` sets it."""
     has_watch: bool = False
     """Whether the cluster's releases can keep old tasks during their watch. `with_cluster_settings` sets it."""
     has_default_name: bool = False

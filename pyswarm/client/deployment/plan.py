@@ -12,6 +12,7 @@ from pyswarm.client.deployment.desired import DesiredStack, add_ids
 from pyswarm.client.deployment.explanations import release_findings
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
+from pyswarm.client.deployment.overwrites import warn_of_overwrites
 from pyswarm.client.deployment.releases import try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.side_effects import compare, restarted, warn_of_moves, warn_of_side_effects
@@ -39,6 +40,7 @@ def plan_stack(
     """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
     check_data(client, desired, options, reporter)
     existing = services_by_name(client, desired.name)
+    warn_of_overwrites(client, desired, existing, options, reporter)
     builds = StackBuilds(client, desired, options, reporter)
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]

@@ -9,7 +9,7 @@ from contextlib import suppress
 from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
 from pyswarm.client.connection import ApiPath, Client, path_to
-from pyswarm.client.deployment.checkout import commit_in, origin_of
+from pyswarm.client.deployment.checkout import commit_in, commit_time_in, origin_of
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
 from pyswarm.client.deployment.options import DeployOptions
@@ -93,13 +93,14 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
     ]
     paused = (spec for spec in desired.services if (spec.get("UpdateConfig") or {}).get("FailureAction") == "pause")
     origin = origin_of(desired.source.folder) if options.stores_origin else None
+    commit_time = commit_time_in(desired.source.folder) if options.stores_origin else None
     return {
         "Services": services,
         "Networks": desired.networks,
         "Secrets": desired.files["secret"],
         "Configs": desired.files["config"],
         "Prune": options.prune,
-        **omit_none(TTL=options.ttl, Origin=origin),
+        **omit_none(TTL=options.ttl, Origin=origin, CommitTime=commit_time),
         "KeepPaused": [spec["Name"] for spec in paused],
         **commit_in(desired.source.folder),
         **settings_of(options),

@@ -262,6 +262,7 @@ class Release(TypedDict):
     ClientUser: NotRequired[str]
     ClientHost: NotRequired[str]
     Commit: NotRequired[str]
+    CommitTime: NotRequired[int]
     Dirty: NotRequired[bool]
     Message: NotRequired[str]
     IsRollback: NotRequired[bool]

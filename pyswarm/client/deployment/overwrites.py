@@ -1,0 +1,96 @@
+"""Warns if a deployment undoes what someone else has done since: manual scaling, or the release of a newer commit."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from core.settings.autoscale import valid_autoscale
+from core.settings.releases import State
+from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.deployment.checkout import is_older_than
+from pyswarm.client.deployment.desired import DesiredStack
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.releases import path_of
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.errors import unless_not_found
+from pyswarm.client.texts.releases import commit_of
+from pyswarm.common import api
+
+_UNDONE = (State.REVERTED, State.SUPERSEDED)
+
+
+def warn_of_overwrites(
+    client: Client,
+    desired: DesiredStack,
+    existing: Mapping[str, api.Service],
+    options: DeployOptions,
+    reporter: Reporter,
+) -> None:
+    """`existing` has the stack's services by name. Only releases tell what an earlier deployment has set."""
+    if not existing or not options.has_releases:
+        return
+    path = ApiPath[list[api.Release]](path_of(desired.name, "releases"))
+    releases = unless_not_found(lambda: client.get(path)) or []
+    for warning in _scaling_warnings(client, desired, existing, releases):
+        reporter.warn(f"WARNING: {warning}")
+    source = _source_of_present_state(releases)
+    if source is None or "Commit" not in source:
+        return
+    if is_older_than(desired.source.folder, source["Commit"], source.get("CommitTime", 0)):
+        reporter.warn(
+            f"WARNING: this deployment replaces commit {commit_of(source)} of release {source['Number']} with an older "
+            "one. If that is not intended, deploy the newest commit; in CI, run one deployment at a time"
+        )
+
+
+def _scaling_warnings(
+    client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], releases: Sequence[api.Release]
+) -> Iterator[str]:
+    changing = [
+        (spec, existing[spec["Name"]]["Spec"])
+        for spec in desired.services
+        if spec["Name"] in existing and _changes_count(existing[spec["Name"]]["Spec"], spec)
+    ]
+    deployed = _deployed_specs(client, desired.name, releases) if changing else []
+    for spec, current in changing:
+        counts = {_count(earlier) for earlier in deployed if earlier["Name"] == spec["Name"]}
+        if counts and _count(current) not in counts:
+            yield (
+                f"{spec['Name']} was scaled to {_count(current)} by hand, and this deployment sets it to "
+                f"{_count(spec)}: to keep the number, write `replicas: {_count(current)}` under `deploy`"
+            )
+
+
+def _changes_count(current: api.ServiceSpec, desired: api.ServiceSpec) -> bool:
+    """Return whether the number of replicas changes, unless the autoscaler has set it."""
+    counts = {_count(current), _count(desired)}
+    return len(counts) > 1 and None not in counts and valid_autoscale(current.get("Labels") or {}) is None
+
+
+def _count(spec: api.ServiceSpec) -> int | None:
+    """Return None unless the service is replicated."""
+    if "Replicated" not in spec["Mode"]:
+        return None
+    return (spec["Mode"]["Replicated"] or {}).get("Replicas", 1)
+
+
+def _deployed_specs(client: Client, stack: str, releases: Sequence[api.Release]) -> list[api.ServiceSpec]:
+    """Return the specs of the last successful release, and of later ones that may have changed some services."""
+    specs: list[api.ServiceSpec] = []
+    for release in releases:
+        if release["State"] == State.REVERTED:
+            continue
+        path = ApiPath[api.Release](path_of(stack, f"releases/{release['Number']}"))
+        specs += (item["Spec"] for item in client.get(path, {"specs": True})["Services"] if "Spec" in item)
+        if release["State"] == State.SUCCEEDED:
+            break
+    return specs
+
+
+def _source_of_present_state(releases: Sequence[api.Release]) -> api.Release | None:
+    """Return the deployment whose specs the stack has or is getting. After a rollback, that is an earlier one."""
+    by_number = {release["Number"]: release for release in releases}
+    release = next((item for item in releases if item["State"] not in _UNDONE), None)
+    while release is not None and release.get("IsRollback"):
+        undone = by_number.get(release.get("Undoes", 0))
+        previous = undone.get("Previous", 0) if undone else 0
+        release = by_number.get(release.get("RollbackTo") or previous)
+    return release

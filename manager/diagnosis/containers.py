@@ -11,17 +11,31 @@ from core.words import pluralize, shortened
 from manager.queries.finding import START_TIME, Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 
-MAX_LINES = 5
-"""The number of lines of output that a finding shows."""
+_MAX_LINES = 5
+"""The number of last lines of output that a finding shows."""
+SEARCHED_LINES = 200
+"""The number of lines in which `quoted` should look for the beginning of a stack trace."""
 _MAX_LINE = 300
 """In bytes."""
 _CHECK_THE_CHECK = "correct the check or the program; a slow start must fit into start_period (--health-start-period)"
 
 
 def quoted(title: str, text: str) -> tuple[str, ...]:
-    """Return `title` and the last lines of `text`, marked as output. Return nothing for an empty text."""
-    lines = [f"| {shortened(line.rstrip(), _MAX_LINE)}" for line in text.splitlines() if line.strip()]
-    return (f"{title}:", *lines[-MAX_LINES:]) if lines else ()
+    """Return `title` and the last lines of `text`, marked as output. Return nothing for an empty text.
+
+    If these lines begin within an indented block, such as a stack trace, add the line above the block. In Ruby, Java
+    and Node.js, it has the error.
+    """
+    lines = [line.rstrip() for line in text.splitlines() if line.strip()]
+    if not lines:
+        return ()
+    earlier = lines[:-_MAX_LINES]
+    shown = lines[-_MAX_LINES:]
+    unindented = [line for line in earlier if not line[0].isspace()]
+    if unindented and shown[0][0].isspace():
+        gap = ["..."] if earlier[-1][0].isspace() else []
+        shown = [unindented[-1], *gap, *shown]
+    return (f"{title}:", *(f"| {shortened(line, _MAX_LINE)}" for line in shown))
 
 
 def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:

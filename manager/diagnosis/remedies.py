@@ -73,10 +73,16 @@ _FREE_SPACE = Remedy(
     "a disk of {host} or a tmpfs of the task has no free bytes or inodes (`df -h`, `df -i`): delete files there",
     _KEEP_AWAY,
 )
-_OUT_OF_MEMORY = Remedy(
-    "the service has no memory limit, so {host} probably lacks memory; to set one",
-    "pyswarm service update --limit-memory SIZE {service}",
-)
+_SET_MEMORY = "pyswarm service update --limit-memory SIZE {service}"
+_SET_START_PERIOD = "pyswarm service update --health-start-period DURATION {service}"
+_SET_USER = "pyswarm service update --user ID {service}"
+_KEYS_IN_FILE = {
+    _SET_MEMORY: "`mem_limit` or `deploy.resources.limits.memory`",
+    _SET_START_PERIOD: "`healthcheck.start_period`",
+    _SET_USER: "`user`",
+}
+"""The keys that replace these commands for a stack's service, because its next deployment would undo them."""
+_OUT_OF_MEMORY = Remedy("the service has no memory limit, so {host} probably lacks memory; to set one", _SET_MEMORY)
 _POWER_LOSS = "its host lost power or was restarted"
 _REMOVED = "was removed, but not by pyswarm"
 _EXIT_CODES = {
@@ -114,16 +120,13 @@ _REMEDIES: dict[str, str | Remedy] = {
     "publish SCTP ports only if the kernel has SCTP sockets",
     "(OOM)": _OUT_OF_MEMORY,
     "unhealthy container": Remedy(
-        "correct the health check or the program; if the program starts slowly",
-        "pyswarm service update --health-start-period DURATION {service}",
+        "correct the health check or the program; if the program starts slowly", _SET_START_PERIOD
     ),
     "unable to start container process: exec:": _CORRECT_THE_COMMAND,
     "starting container process caused: exec:": _CORRECT_THE_COMMAND,
     'namespace {"time"': "runc on {host} is too old for its Docker Engine: update runc there; `pyswarm check` on "
     "{host} then tests it",
-    "unable to find user": Remedy(
-        "use a user that the image has, or a numeric id", "pyswarm service update --user ID {service}"
-    ),
+    "unable to find user": Remedy("use a user that the image has, or a numeric id", _SET_USER),
     "error mounting": "correct the target of the mount, secret or config",
     "remove it from the service too": "use `pyswarm service update` with --secret-rm or --config-rm",
     "invalid template": "correct the template in the service, secret or config",
@@ -235,7 +238,10 @@ def remedy(view: View, task: Task) -> Remedy:
         own_limit = limits_of(TeamSpec(), task.spec).memory_bytes
         if own_limit:
             words = f"raise the service's memory limit of {format_size(own_limit)}"
-    if command == _KEEP_AWAY and _is_bound_to_a_host(task):
+    if command in _KEYS_IN_FILE and STACK in task.spec.container.labels:
+        words += f": use {_KEYS_IN_FILE[command]} in the compose file"
+        command = ""
+    elif command == _KEEP_AWAY and _is_bound_to_a_host(task):
         command = ""
     elif command == _KEEP_AWAY:
         words += ", or keep the service's tasks off this node"

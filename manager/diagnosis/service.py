@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from core.model import Service, ServiceMode, Task, UpdateState, UpdateStatus
 from core.settings.labels import NO_NODE, STACK, STOPPED
+from core.settings.releases import Revert
 from core.settings.routes import ROUTER_NAME, is_router
 from core.words import pluralize
 from manager.diagnosis import sidecars
@@ -172,6 +173,9 @@ def _paused(view: View, service: Service, status: UpdateStatus) -> Finding:
 
 def _ways_out_of_pause(view: View, service: Service, status: UpdateStatus) -> list[Remedy]:
     """Return at least one remedy for a paused update or rollback."""
+    release = active_release(view, service.spec.labels.get(STACK, ""))
+    if release is not None and release.options.revert != Revert.NEVER and has_mark(release, service):
+        return [Remedy(f"release {release.number} handles this failure", f"pyswarm stack releases {release.stack}")]
     of_sidecars = list(sidecars.ways_out_of_pause(view, service))
     if status.is_for_sidecars and of_sidecars:
         return of_sidecars

@@ -11,8 +11,9 @@ WRITE_EMPTY_ARCHIVE = '#!/bin/sh\nwhile [ $# -gt 2 ]; do shift; done\n: >"$1"\n'
 PRINT_ARGUMENTS = '#!/bin/sh\nprintf "%s\\n" "$@" >&2\n'
 
 
-def test_image_from_another_folder_gets_its_changes(tmp_path):
-    recipe = tmp_path / "recipe"
+@pytest.mark.parametrize("folder", ["recipe", "base"])
+def test_image_from_another_folder_gets_its_changes(tmp_path, folder: str):
+    recipe = tmp_path / folder
     recipe.mkdir()
     (recipe / "packages").write_text("busybox\n")
     (recipe / "changes").write_text('CMD ["/sbin/init"]\nEXPOSE 22\n')

@@ -4,7 +4,7 @@ The functions take the volume as the API returns it now; None if the volume no l
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from core.units import format_size
 from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
@@ -59,6 +59,11 @@ def _bar(job: api.Transfer | api.Backup) -> list[Line]:
     copied = min(job["Copied"], total)
     text = f"{format_size(copied)}/{format_size(total)}"
     return [Line("copied", text, copied, total, logged=f"{copied * 10 // total * 10}%")]
+
+
+def _with_name(name: str, lines: Sequence[Line]) -> list[Line]:
+    """Return the lines with the volume's name in the label of a bar, for a display of several volumes."""
+    return [line if line.progress is None else replace(line, label=f"{name}: {line.label}") for line in lines]
 
 
 def _failure(volume: api.Volume) -> str:
@@ -123,7 +128,7 @@ class DrainProgress:
             elif has_new_node:
                 lines.append(Line(name, f"moved to {volume['Hostname']}"))
             elif _has_new_transfer(volume, old):
-                lines += _transfer_lines(volume)
+                lines += _with_name(name, _transfer_lines(volume))
                 if failure := _failure(volume):
                     errors.append(failure)
                 is_moving = is_moving or is_active(volume["Transfer"])
@@ -156,7 +161,7 @@ class RecoveryProgress:
         for volume in filter(None, map(volumes.get, self.names)):
             transfer = volume.get("Transfer")
             report = transfer_report(volume, volume) if transfer else Report([Line(volume["Name"], "waiting")])
-            lines += report.lines
+            lines += _with_name(volume["Name"], report.lines)
             is_busy |= transfer is not None and not (report.done or report.error)
             if not report.done:
                 errors.append(report.error or " ".join(volume["Problems"]) or f"{volume['Name']} is not restored yet")

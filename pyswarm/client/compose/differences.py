@@ -1,7 +1,7 @@
 """Warns of services that work with Compose, but would lose data or fail in a cluster."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath
 
 from core.clock import SECOND
@@ -21,7 +21,6 @@ _SHORT_START = 30 * SECOND
 def differences(stack: Stack) -> Iterator[str]:
     services = {key: Section(table, f"services.{key}") for key, table in stack.services.items()}
     has_socket = any(map(_mounts_socket, services.values()))
-    states_restarts = any("restart" in service for service in services.values())
     for key, service in services.items():
         # In a file for a cluster, an unnamed volume is the way to give each task a folder to share with its sidecar.
         if "deploy" not in service or all(attached.main != key for attached in stack.sidecars.values()):
@@ -32,10 +31,22 @@ def differences(stack: Stack) -> Iterator[str]:
                 "tools on the Docker socket find no container with this name, which is only a DNS name here: let them "
                 f"filter by `label={COMPOSE_SERVICE}=SERVICE`, or remove the key",
             )
-        if _is_for_a_cluster(service, key, stack):
-            continue
+
+
+def unexpected_restarts(stack: Stack, new_keys: Iterable[str]) -> Iterator[str]:
+    """Yield a warning for each of the services `new_keys` that may be meant to run once.
+
+    An image's own command is nearly always a server. If it does end, a finding gives the same advice.
+    """
+    if not any("restart" in table for table in stack.services.values()):
+        return
+    for key in new_keys:
+        service = Section(stack.services[key], f"services.{key}")
+        has_own_command = not service.table.keys().isdisjoint(("command", "entrypoint", "build"))
         is_server = not service.table.keys().isdisjoint(("restart", "ports", "expose", "healthcheck", "x-routes"))
-        if states_restarts and not is_server and not is_awaited(key, stack.services, COMPLETED):
+        if is_server or not has_own_command:
+            continue
+        if not _is_for_a_cluster(service, key, stack) and not is_awaited(key, stack.services, COMPLETED):
             yield service.warning(
                 "",
                 'unlike with Compose, it starts again when its command ends: write `restart: "no"` to run it once, or '

@@ -4,7 +4,7 @@ This module does no I/O.
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
@@ -18,10 +18,13 @@ _PERIOD = 2.0
 _ROUTE_PERIOD = 0.4
 """The same while only routes are awaited."""
 _MAX_URLS = 10
-_START_KINDS, _QUIET_START = ("starting", "dependency"), 30.0
-"""Warnings of these kinds are usual while a database starts, so a display omits them for this many seconds."""
+_NOT_READY = "not-ready"
+_START_KINDS, _QUIET_START = ("starting", "dependency", _NOT_READY), 30.0
+"""Warnings of these kinds are usual while a program starts, so a display omits them for this many seconds."""
 _UNRELATED = ("rolled-back", "name", "host", "daemon", *ADVISORIES)
 """The kinds of warnings that do not show whether the present tasks work."""
+_Key = tuple[str, bool]
+"""A line without its numbers, and whether the key stands for the output below this line."""
 
 
 @dataclass
@@ -35,7 +38,7 @@ class Verification:
     _first_seen: dict[str, float] = field(default_factory=dict, init=False)
     _had_ended: bool = field(default=False, init=False)
     _failing_since: float | None = field(default=None, init=False)
-    _first_texts: dict[tuple[str, int], str] = field(default_factory=dict, init=False)
+    _first_texts: dict[_Key, str] = field(default_factory=dict, init=False)
 
     @classmethod
     def of(cls, findings: Sequence[api.Finding]) -> "Verification":
@@ -111,16 +114,26 @@ class Verification:
                 continue
             if is_up and not (finding.get("Undecided") and (self._had_ended or finding["Severity"] == ERROR)):
                 continue
-            message, *rest = lines_of(finding)
-            for position, text in enumerate([message if finding["Kind"] == VOLUME else prefix + message, *rest]):
-                # Output can differ in each task, for example by a time or an id.
-                is_output = text.lstrip().startswith("|")
-                key = re.sub(r"\d[\dhms]*|s\b", "", finding["Message"] if is_output else text), position
-                # Logs get only the lines that have changed, so a detail may appear without its message.
-                logged = prefix + text if position else text
-                first_text = self._first_texts.setdefault(key, before.get(key, logged))
-                lines.append(Line(WARNING, text, logged=first_text, is_detail=position > 0))
+            lines += self._lines_of(finding, prefix, before)
         return lines
+
+    def _lines_of(self, finding: api.Finding, prefix: str, before: Mapping[_Key, str]) -> Iterator[Line]:
+        """Yield the lines of one problem. `before` has the texts that logs have got for the last display."""
+        if finding["Kind"] == _NOT_READY and finding["Severity"] != ERROR:
+            finding = {**finding, "Details": []}  # the output of a program that still starts shows no problem
+        message, *rest = lines_of(finding)
+        output_key = _without_numbers(message), True
+        for position, text in enumerate([message if finding["Kind"] == VOLUME else prefix + message, *rest]):
+            # Logs get only the lines that have changed, so a detail may appear without its message.
+            logged = prefix + text if position else text
+            if text.lstrip().startswith("|"):
+                # Output grows and differs in each task, so logs get only the first.
+                logged = before.get(output_key, logged)
+                self._first_texts.setdefault(output_key, logged)
+            else:
+                key = _without_numbers(text), False
+                logged = self._first_texts.setdefault(key, before.get(key, logged))
+            yield Line(WARNING, text, logged=logged, is_detail=position > 0)
 
     def _refresh(self, has_ended: bool, now: float) -> None:
         is_final = has_ended and not self.is_undecided
@@ -128,6 +141,10 @@ class Verification:
         if has_ended != self._had_ended or (not is_final and now - self._read_at >= period):
             self.findings, self._read_at = self.read(), now
         self._had_ended = has_ended
+
+
+def _without_numbers(text: str) -> str:
+    return re.sub(r"\d[\dhms]*|s\b", "", text)
 
 
 def _not_as_specified(lines: Sequence[Line]) -> Report:

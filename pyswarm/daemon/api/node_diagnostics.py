@@ -12,7 +12,7 @@ from core.errors import PyswarmError
 from core.model import LogOptions, Task
 from manager.control import ControlApi
 from manager.diagnosis import Code, Finding, Severity, in_order
-from manager.diagnosis.containers import MAX_LINES, quoted, with_facts
+from manager.diagnosis.containers import SEARCHED_LINES, quoted, with_facts
 from manager.queries.tasks import is_dead
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
 from pyswarm.daemon.node_api import NodeStreams
@@ -59,7 +59,7 @@ async def _output(control: ControlApi, task: Task, turns: asyncio.Semaphore) -> 
         async with (
             asyncio.timeout(_TIMEOUT),
             turns,
-            aclosing(control.logs((), (task.id,), LogOptions(tail=MAX_LINES))) as log,
+            aclosing(control.logs((), (task.id,), LogOptions(tail=SEARCHED_LINES))) as log,
         ):
             async for lines in log:
                 data += b"".join(line.data for line in lines)

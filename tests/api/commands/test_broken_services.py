@@ -13,6 +13,7 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import (
     ContainerSpec,
+    LogLine,
     NetworkError,
     NodeState,
     NodeStatus,
@@ -140,7 +141,7 @@ BROKEN = {
         failing(f"{EXIT} (1)", after=9), "1 task failed", "the last one ended after 9s", "| cannot reach db"
     ),
     "signal": case(failing(f"{EXIT} (139)"), "SIGSEGV"),
-    "out of memory": case(failing(f"{EXIT} (137): it used more memory than its limit (OOM)"), "OOM", "--limit-memory"),
+    "out of memory": case(failing(f"{EXIT} (137): it used more memory than its limit (OOM)"), "OOM", "`mem_limit`"),
     "attempts used up": case(
         failing(f"{EXIT} (1)", "--restart-max-attempts", "2", times=3, after=1),
         "3 tasks failed",
@@ -389,3 +390,22 @@ def test_pull_is_advised_only_for_the_image_of_a_registry(image: str, is_pulled:
     (found,) = with_facts(Finding(Code.STARTING, Severity.WARNING, "slow", task=task), ContainerFacts(lacks_image=True))
     assert "its image" in found.message
     assert ("docker pull" in found.remedy) == is_pulled
+
+
+@pytest.mark.parametrize(
+    ("output", "shown"),
+    [
+        (["started", "THE CAUSE", *["\tfrom frame"] * 25], ["THE CAUSE", "...", *["\tfrom frame"] * 5]),
+        (["Error: no db", *["  at f"] * 3, "}", "Node.js v22"], ["Error: no db", *["  at f"] * 3, "}", "Node.js v22"]),
+        (["banner", "  art", *"abcde"], [*"abcde"]),
+    ],
+)
+async def test_output_includes_the_error_above_a_stack_trace(world: Breakage, output: list[str], shown: list[str]):
+    await failing(f"{EXIT} (1)")(world)
+    task = next(task for task in world.cluster.tasks.values() if task.status.state is TaskState.FAILED)
+    world.cluster.lines[:] = [
+        LogLine(task.service_id, task.node_id, task.id, 0, True, f"{line}\n".encode()) for line in output
+    ]
+    lines = (await world.pyswarm("task", "explain", task.id)).stdout.splitlines()
+    assert [line.partition("| ")[2] for line in lines if "| " in line] == shown
+    assert world.cluster.log_options.tail > len(output)

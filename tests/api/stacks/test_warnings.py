@@ -59,7 +59,17 @@ async def test_service_that_compose_would_run_once(plan):
     (warning,) = await plan("restart: always", "command: [touch, /a]")
     assert warning.startswith("3: services.s1: unlike with Compose, it starts again when its command ends")
     assert not await plan("restart: always", "restart: 'no'", "ports: [80]")
-    assert not await plan("restart: always, depends_on: {s1: {condition: service_completed_successfully}}", "tty: true")
+    assert not await plan(
+        "restart: always, depends_on: {s1: {condition: service_completed_successfully}}", "command: a"
+    )
+    assert not await plan("restart: always", "environment: [POSTGRES_DB=shop]"), "the image's command is a server"
+
+
+async def test_restart_of_an_existing_service_has_no_warning(pyswarm: PyswarmCli):
+    text = "services: {web: {image: x, restart: always}, jobs: {image: x, command: [sidekiq]}}"
+    for warns in (True, False):
+        done = await pyswarm("stack", "deploy", "--detach", "--resolve-image=never", "-c-", "t", stdin=text)
+        assert ("it starts again" in done.stderr) == warns
 
 
 async def test_health_check_that_leaves_little_time_for_the_start(plan):

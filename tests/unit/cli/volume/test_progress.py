@@ -91,6 +91,12 @@ def test_drain_reports_a_failed_move_after_the_other_moves_have_ended():
     assert Line("b", "moved to w2") in report.lines
 
 
+def test_drain_names_the_volume_of_each_share():
+    states = by_name(moving("copying", "a", Copied=9, Total=9), moving("copying", "b", Copied=1, Total=9))
+    log = PlainLines().text_of(DrainProgress([volume("a"), volume("b")]).report(states).lines)
+    assert log.splitlines()[1::2] == ["a: copied: 100%", "b: copied: 10%"]
+
+
 def test_drain_ignores_an_earlier_failure_and_fails_if_no_move_begins():
     earlier = {**moving("failed", Error="long ago"), "Problems": ["no node has room."]}
     progress = DrainProgress([earlier])

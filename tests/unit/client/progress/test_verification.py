@@ -76,6 +76,26 @@ def test_changed_detail_names_its_service_in_a_log():
     assert written == "warning: shop_web:     the last check ended\n"
 
 
+def log_of(kind: str, severity: str, seconds: int) -> list[str]:
+    """Return the log of a finding whose task writes one more line each second."""
+    verification, display, written = Verification(lambda: [finding]), PlainLines(), ""
+    for now in range(2, seconds):
+        output = [f"| step {'x' * number}" for number in range(now)][-5:]
+        finding = {"Kind": kind, "Severity": severity, "Message": f"after {now}s", "Details": output, "Remedy": "look"}
+        verification.checked(Report(), now)
+        written += display.text_of(verification.shown(is_up=False))
+    return [" ".join(line.split()[1:]) for line in written.splitlines()]
+
+
+def test_slow_start_gives_one_late_warning_without_output():
+    assert log_of("not-ready", "warning", 30) == []
+    assert log_of("not-ready", "warning", 90) == ["after 32s", "look"]
+
+
+def test_log_gets_no_single_lines_of_growing_output():
+    assert log_of("failures", "error", 30) == ["after 2s", "| step", "| step x", "look"]
+
+
 def of_route(kind: str, severity: str, message: str, **fields: Any) -> dict[str, Any]:
     return {
         "Kind": kind,

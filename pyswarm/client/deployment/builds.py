@@ -23,7 +23,7 @@ from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.building import Building
 from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
-from pyswarm.client.images.upload import IMAGES, check_daemon, report_deletions
+from pyswarm.client.images.upload import IMAGES, check_daemon, report_deletions, waiting_for_copies
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.retry import is_temporary
 from pyswarm.common import api
@@ -125,7 +125,7 @@ class StackBuilds:
                 report_deletions(self._client.post(ApiPath[api.PushedImage](IMAGES), body), self._reporter.warn_once)
             _set_image(service, reference)
 
-        with ThreadPoolExecutor() as threads:
+        with waiting_for_copies("image", self._reporter.start_progress()), ThreadPoolExecutor() as threads:
             list(threads.map(store, job.services))
 
 

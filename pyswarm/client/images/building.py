@@ -18,7 +18,7 @@ from pyswarm.client.images.local import ENGINE_ID, digests_by_engine_id, images_
 from pyswarm.client.images.upload import Progress, send_blobs
 from pyswarm.client.progress.report import Line
 from pyswarm.common import api
-from pyswarm.common.builds.docker import Output
+from pyswarm.common.builds.docker import READING, Output
 
 _STEP = re.compile(r"#\d+ (\[[^]]*\d+/\d+\] .*)|(Step \d+/\d+ .*)")
 """The first line of a step, with and without BuildKit."""
@@ -186,7 +186,9 @@ def brief_output(reporter: BuildReporter) -> Iterator[Output]:
         if step := _STEP.fullmatch(line):
             has_steps = True
             show([Line("build", step[1] or step[2])])
-        if has_steps or not line or line.startswith("#"):
+        if line.startswith(f"image: {READING}"):  # from a node that has built it
+            show([Line("", line)])
+        elif has_steps or not line or line.startswith("#"):
             kept.append(line)
         else:  # a warning, or a note that the build waits
             reporter.status(line)

@@ -13,7 +13,7 @@ from pyswarm.client.formatting import short_image_name
 from pyswarm.client.images.upload import IMAGES, Progress, check_daemon, send_blobs, store_image
 from pyswarm.client.progress.report import Line
 from pyswarm.common import api
-from pyswarm.common.builds.docker import Docker
+from pyswarm.common.builds.docker import READING, Docker
 from pyswarm.common.builds.push_endpoint import StoredSize
 
 ENGINE_ID = "pyswarm.image-id"
@@ -48,9 +48,13 @@ def send_local_image(
     client: Client, docker: Docker, image_id: str, progress: Progress, stored_size: StoredSize | None = None
 ) -> list[Descriptor]:
     """Send the blobs that the cluster lacks. Return the manifests: one for each platform that the engine has."""
-    progress([Line("image", "reading it from the engine")])
+
+    def report(text: str) -> None:
+        progress([Line("image", text)])
+
+    report(READING)
     with tempfile.TemporaryDirectory(prefix="pyswarm-image-") as folder:
-        images = docker.export(image_id, Path(folder), stored_size)
+        images = docker.export(image_id, Path(folder), stored_size, report)
         send_blobs(
             client, {digest: path for image in images for digest, path in image.blobs.items()}, "image", progress
         )

@@ -2,6 +2,7 @@
 
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from itertools import chain
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.progress.report import Line
 from pyswarm.common import api
 from pyswarm.common.builds.push_endpoint import StoredSize
+from pyswarm.common.builds.ticker import ticking
 
 IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
 BLOBS = "/pyswarm/blobs"
@@ -47,9 +49,14 @@ def store_image(
     Return the stored image, once it has two copies (one in a cluster of one node).
     """
     send_blobs(client, blobs, name, progress)
-    return client.post(
-        ApiPath[api.PushedImage](IMAGES), {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}}
-    )
+    body = {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}}
+    with waiting_for_copies(name, progress):
+        return client.post(ApiPath[api.PushedImage](IMAGES), body)
+
+
+def waiting_for_copies(label: str, progress: Progress) -> AbstractContextManager[None]:
+    """Show a line regularly while the block waits for the cluster to store an image."""
+    return ticking(lambda text: progress([Line(label, text)]), lambda: "waiting until the nodes have stored it")
 
 
 def report_deletions(pushed: api.PushedImage, warn: Callable[[str], None]) -> None:
@@ -87,15 +94,22 @@ def send_missing(
     sent, total = 0, sum(sizes[digest] for digest in missing)
     share = f"{format_size(total)} of {format_size(sum(sizes.values()))}"
 
+    logged = f"sending {share}"
+
+    def log(text: str) -> None:
+        nonlocal logged
+        logged = text
+
     def counted(chunks: Iterable[bytes]) -> Iterator[bytes]:
         nonlocal sent
         for chunk in chunks:
-            progress([Line(label, f"sending {share}", min(sent, total), total, logged=f"sending {share}")])
+            progress([Line(label, f"sending {share}", min(sent, total), total, logged=logged)])
             sent += len(chunk)
             yield chunk
 
-    for digest in missing:
-        _put(client, f"{store}/{digest}?size={sizes[digest]}", counted(read(digest)))
+    with ticking(log, lambda: f"sending {share}: {format_size(sent)} so far"):
+        for digest in missing:
+            _put(client, f"{store}/{digest}?size={sizes[digest]}", counted(read(digest)))
     if missing:
         progress([Line(label, f"sent {share}")])
 

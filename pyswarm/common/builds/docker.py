@@ -16,10 +16,13 @@ from pathlib import Path
 
 from core.docker.image_archive import BlobFolder, SavedImage, read_archive
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
+from core.units import format_size
 from pyswarm.common import api
 from pyswarm.common.builds.push_endpoint import PushEndpoint, StoredSize, push_endpoint
 from pyswarm.common.builds.recipe import Recipe, Sources, build_arguments
+from pyswarm.common.builds.ticker import ticking
 
+READING = "reading it from the engine"
 _TIMEOUT = 20.0
 """The timeout for the engine's first response, in seconds."""
 _PUSH_TIMEOUT = 10.0
@@ -84,8 +87,15 @@ class Docker:
             self._remove_if_unnamed(earlier)
         return built
 
-    def export(self, image: str, folder: Path, stored_size: StoredSize | None = None) -> list[SavedImage]:
-        """Write the blobs of the image with this id into `folder`. Layers that `stored_size` knows may be left out."""
+    def export(self, image: str, folder: Path, stored_size: StoredSize | None, report: Output) -> list[SavedImage]:
+        """Write the blobs of the image with this id into `folder`. Layers that `stored_size` knows may be left out.
+
+        If it takes long, another thread passes texts that begin with `READING` to `report`.
+        """
+        with ticking(report, lambda: f"{READING}: {format_size(_size_of_files(folder))} so far"):
+            return self._export(image, folder, stored_size)
+
+    def _export(self, image: str, folder: Path, stored_size: StoredSize | None) -> list[SavedImage]:
         if stored_size is not None:
             # A push only saves time, and a rootless engine cannot reach the endpoint. So any error leads to `save`.
             with suppress(PyswarmError, OSError):
@@ -212,6 +222,16 @@ def _wait_for_push(process: "subprocess.Popen[bytes]", endpoint: PushEndpoint) -
             process.communicate(timeout=1)
     if process.returncode != 0:
         raise FailedPrecondition("docker push failed")
+
+
+def _size_of_files(folder: Path) -> int:
+    """Return the bytes of the files in `folder`, without those of its subfolders."""
+    size = 0
+    for path in folder.iterdir():
+        with suppress(FileNotFoundError):  # a complete blob is renamed
+            if path.is_file():
+                size += path.stat().st_size
+    return size
 
 
 def _folder_for(program: str) -> Path | None:

@@ -103,7 +103,10 @@ class NodeBuilds:
                 if job.known is None or image_id in job.known:
                     return image_id, []
                 images = docker.export(
-                    image_id, self._work, lambda digest: blobs.size(digest) if blobs.touch(digest) else None
+                    image_id,
+                    self._work,
+                    lambda digest: blobs.size(digest) if blobs.touch(digest) else None,
+                    lambda text: output(f"image: {text}"),
                 )
                 _keep(images, blobs)
             except OSError as error:

@@ -1,0 +1,55 @@
+"""An application that shares its assets with a web server through a volume, on both executors."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.lab.cluster import Cluster
+from tests.support.lab.shop import Shop, safe_cluster, script
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+DOCKERFILE = "FROM busybox\nRUN mkdir /assets && echo v{0} > /assets/index.html && echo script > /assets/app.{0}.js\n"
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with safe_cluster(managers=1) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
+    yield (shop := Shop(cluster, tmp_path))
+    shop.run("rm", "shop")
+
+
+@pytest.mark.parametrize("node", ["m1", "w1"])
+def test_hidden_assets_are_reported_added_and_reverted(shop: Shop, node: str) -> None:
+    volume = f"assets-{node}"
+    settings = {"placement": {"constraints": [f"node.hostname=={node}"]}, "update_config": {"monitor": "5s"}}
+
+    def deploy(version: int, setting: str, command: str = "exec sleep 1d", exit_code: int = 0) -> str:
+        (shop.folder / "Dockerfile").write_text(DOCKERFILE.format(version))
+        app = script(command, build=".", volumes=[f"{volume}:/assets"], deploy=settings)
+        del app["image"]
+        static = script("exec sleep 1d", volumes=[f"{volume}:/assets:ro"], depends_on=["app"], deploy=settings)
+        volumes = {volume: {"labels": {"pyswarm.volume.from-image": setting}}}
+        return shop.deploy({"app": app, "static": static}, volumes=volumes, exit_code=exit_code)
+
+    def served() -> list[str]:
+        return shop.cluster.pyswarm(
+            "m1", "exec", "shop_static", "sh", "-c", "cd /assets; cat index.html; ls *.js"
+        ).split()
+
+    assert "WARNING: shop_app" not in deploy(1, "warn")
+    output = deploy(2, "warn")
+    assert f"volume shop_{volume} hides 2 new or changed files of the image in /assets" in output
+    assert f"shop_app.1 on {node} was killed after 1s" in output
+    assert served() == ["v1", "app.1.js"]
+
+    assert "hides" not in deploy(2, "add")
+    assert served() == ["v2", "app.1.js", "app.2.js"]
+    deploy(3, "add", "exit 1", exit_code=1)
+    wait_for("the earlier page is back", lambda: served() == ["v2", "app.1.js", "app.2.js", "app.3.js"])

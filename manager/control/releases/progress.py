@@ -15,7 +15,7 @@ from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
 from manager.orchestrator.restart import may_still_run, stop_limit
 from manager.queries.clients import drain_timeout_of, is_switching
-from manager.queries.finding import OF_HOSTS
+from manager.queries.finding import ADVISORIES, OF_HOSTS
 from manager.queries.releases import (
     changed_services,
     has_mark,
@@ -158,7 +158,9 @@ def stalled(code: Cause, limit: int, verdicts: Mapping[str, Verdict], is_teams: 
     """Return the cause for a release that has reached a time limit, with the service that holds it up."""
     what = "has not ended within" if code is Cause.DEADLINE else "has made no progress for"
     message = f"the release {what} {format_duration(limit)}"
-    skipped = (Code.UPDATE, *OF_HOSTS) if is_teams else (Code.UPDATE,)
+    skipped = [Code.UPDATE, *ADVISORIES]
+    if is_teams:
+        skipped += OF_HOSTS
     for name, verdict in verdicts.items():  # dependencies come first
         if verdict.status is None or verdict.progress not in (Progress.UPDATING, Progress.REVERTING):
             continue

@@ -22,7 +22,7 @@ from pyswarm.client.progress.report import Line, one_line
 from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
-from pyswarm.client.texts.findings import findings_of, lines_of, problems_in
+from pyswarm.client.texts.findings import causes_in, findings_of, lines_of
 from pyswarm.client.texts.releases import backup_progress, cause_of, changed_services, ending, progress_of
 from pyswarm.common import api
 
@@ -207,7 +207,7 @@ class ReleaseWait:
         found = next((findings_of(item) for item in release["Services"] if item["Name"] == name), [])
         # A revert may have removed the service or its waiting tasks, so an earlier poll can have the only findings.
         earlier = self._details[name].verification.causes if name in self._details else []
-        for finding in problems_in(found) or earlier:
+        for finding in causes_in(found) or earlier:
             message, *rest = lines_of(finding)
             yield from (line for line in (f"    {message}", *rest) if line.strip() not in cause["Message"])
 

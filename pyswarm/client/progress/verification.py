@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
-from pyswarm.client.texts.findings import ADVISORIES, ERROR, NOTE, VOLUME, lines_of, problems_in
+from pyswarm.client.texts.findings import ADVISORIES, ERROR, NOTE, VOLUME, causes_in, lines_of
 from pyswarm.common import api
 
 FAILURE_TIMEOUT = 300.0
@@ -21,7 +21,7 @@ _MAX_URLS = 10
 _NOT_READY = "not-ready"
 _START_KINDS, _QUIET_START = ("starting", "dependency", _NOT_READY), 30.0
 """Warnings of these kinds are usual while a program starts, so a display omits them for this many seconds."""
-_UNRELATED = ("rolled-back", "name", "host", "daemon", *ADVISORIES)
+_UNRELATED = ("rolled-back", "name", "host", "daemon")
 """The kinds of warnings that do not show whether the present tasks work."""
 _Key = tuple[str, bool]
 """A line without its numbers, and whether the key stands for the output below this line."""
@@ -50,12 +50,12 @@ class Verification:
     @property
     def problems(self) -> list[api.Finding]:
         """The errors and warnings that keep the service from being called converged."""
-        return [item for item in problems_in(self.findings) if item["Kind"] not in _UNRELATED]
+        return [item for item in self.causes if item["Kind"] not in _UNRELATED]
 
     @property
     def causes(self) -> list[api.Finding]:
         """The findings to show if the change has failed."""
-        return [item for item in problems_in(self.findings) if item["Kind"] not in ADVISORIES]
+        return causes_in(self.findings)
 
     @property
     def remarks(self) -> list[api.Finding]:

@@ -25,6 +25,11 @@ def problems_in(findings: Iterable[api.Finding]) -> list[api.Finding]:
     return [item for item in findings if item["Severity"] in (ERROR, WARNING)]
 
 
+def causes_in(findings: Iterable[api.Finding]) -> list[api.Finding]:
+    """Return the errors and warnings that can explain a failure."""
+    return [item for item in problems_in(findings) if item["Kind"] not in ADVISORIES]
+
+
 def attention(problems: Sequence[api.Finding]) -> str:
     """Return the end of a sentence about a service whose tasks run although it has `problems`."""
     is_about_volumes = all(item["Kind"] == VOLUME for item in problems)

@@ -60,3 +60,13 @@ async def test_updated_service_has_converged_despite_a_kill(deploy, pyswarm: Pys
     assert done.exit == 0
     assert "converged" in done.stdout
     assert "was killed" in done.stderr
+
+
+async def test_kill_is_not_named_as_the_cause_of_a_failed_release(deploy, pyswarm: PyswarmCli):
+    await deploy(2)
+    text = "services: {jobs: {image: 'jobs:3', deploy: {placement: {constraints: [node.labels.disk==ssd]}}}}"
+    flags = ("--resolve-image=never", "--timeout=5s", "-c-")
+    failed = await pyswarm.run("stack", "deploy", *flags, "shop", stdin=text)
+    assert failed.exit == 1
+    assert "no suitable node" in failed.stderr
+    assert "killed" not in failed.stderr

@@ -106,7 +106,7 @@ class Verification:
         While all tasks run (`is_up`), only problems that delay the end of the wait are shown. Logs get a line
         again only if more than its numbers have changed, or if it was gone for a while.
         """
-        lines = []
+        lines: list[Line] = []
         before, self._first_texts = self._first_texts, {}
         for finding in self.problems:
             age = self._read_at - self._first_seen.setdefault(finding["Kind"], self._read_at)

@@ -53,3 +53,20 @@ def test_hidden_assets_are_reported_added_and_reverted(shop: Shop, node: str) ->
     assert served() == ["v2", "app.1.js", "app.2.js"]
     deploy(3, "add", "exit 1", exit_code=1)
     wait_for("the earlier page is back", lambda: served() == ["v2", "app.1.js", "app.2.js", "app.3.js"])
+
+
+def test_switch_back_to_a_running_task_brings_back_its_page(shop: Shop) -> None:
+    labels = {"pyswarm.volume.from-image": "add", "pyswarm.volume.sharing": "all"}
+
+    def deploy(version: int, command: str, exit_code: int) -> None:
+        (shop.folder / "Dockerfile").write_text(DOCKERFILE.format(version))
+        app = script(command, build=".", volumes=["shared:/assets"], ports=["8104:80"], init=True)
+        del app["image"]
+        shop.deploy({"app": app}, volumes={"shared": {"labels": labels}}, exit_code=exit_code)
+
+    deploy(1, "exec httpd -f -h /assets", exit_code=0)
+    old = shop.running("app")
+    deploy(2, "httpd -h /assets; sleep 5; exit 1", exit_code=1)
+    assert shop.running("app") == old
+    files = ("exec", "shop_app", "cat", "/assets/index.html", "/assets/app.2.js")
+    wait_for("the earlier page is back", lambda: shop.cluster.pyswarm("m1", *files).split() == ["v1", "script"])

@@ -23,14 +23,13 @@ from core.units import format_duration
 from manager.control.releases.one_shots import is_busy
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
 from manager.diagnosis.remedies import exceeded_default, has_failed, reason_of
-from manager.diagnosis.tasks import label_of
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
 from manager.queries.clients import is_switched, is_switching, listens
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import host_of, is_dead, is_dirty, newest
+from manager.queries.tasks import host_of, is_dead, is_dirty, label_of, newest
 from manager.routing.switch import watch_end
 from manager.state.store import PENDING, View
 

@@ -17,6 +17,7 @@ from manager.queries.releases import (
     restore_commands,
     services_of,
 )
+from manager.queries.tasks import label_of
 from manager.state.store import View
 
 
@@ -68,6 +69,24 @@ def since_release(finding: Finding, release: Release) -> Finding:
         remedy=f"{advice}To undo release {release.number}",
         command=f"pyswarm stack rollback {release.stack}",
     )
+
+
+def sources_of_errors(view: View, release: Release) -> dict[str, Finding]:
+    """If the routes' errors have failed the release, return a finding about the first new task of each service."""
+    if release.cause is None or release.cause.code != Cause.ERRORS:
+        return {}
+    found = {}
+    for member in changed_services(release):
+        service = view.service_by_name(member.name)
+        if service is None or member.is_one_shot:
+            continue
+        started = [task for task in view.tasks_of_service(service.id) if task.status.container is not None]
+        new = [task for task in started if task.meta.created_at >= release.meta.created_at]
+        if new:
+            task = min(new, key=lambda task: task.meta.created_at)
+            message = f"{label_of(view, task)} was started by this release"
+            found[member.name] = Finding(Code.FAILING_REQUESTS, Severity.WARNING, message, task=task)
+    return found
 
 
 def _outcome(view: View, release: Release, now: int) -> tuple[Severity, str] | None:

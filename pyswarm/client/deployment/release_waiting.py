@@ -203,6 +203,8 @@ class ReleaseWait:
         subject = f"Release {release['Number']} of {self._stack}" if self._options.is_safe else self._stack
         yield not_up(subject, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
         yield cause_of(cause)
+        if cause["Code"] == Cause.ERRORS:
+            yield from _output_of_new_tasks(release)
         name = cause.get("Service", "")
         found = next((findings_of(item) for item in release["Services"] if item["Name"] == name), [])
         # A revert may have removed the service or its waiting tasks, so an earlier poll can have the only findings.
@@ -210,6 +212,13 @@ class ReleaseWait:
         for finding in causes_in(found) or earlier:
             message, *rest = lines_of(finding)
             yield from (line for line in (f"    {message}", *rest) if line.strip() not in cause["Message"])
+
+
+def _output_of_new_tasks(release: api.Release) -> Iterator[str]:
+    for item in release["Services"]:
+        for finding in findings_of(item):
+            if finding["Kind"] == "failing-requests" and finding.get("Details"):
+                yield from lines_of(finding)
 
 
 def _reasons(client: Client, services: Sequence[ServiceProgress]) -> list[str]:

@@ -112,6 +112,8 @@ class Verification:
             age = self._read_at - self._first_seen.setdefault(finding["Kind"], self._read_at)
             if age < _QUIET_START and finding["Kind"] in _START_KINDS and finding["Severity"] != ERROR:
                 continue
+            if finding["Kind"] == "dependency" and finding["Severity"] != ERROR and "Remedy" not in finding:
+                continue  # the service's line says for what it waits
             if is_up and not (finding.get("Undecided") and (self._had_ended or finding["Severity"] == ERROR)):
                 continue
             lines += self._lines_of(finding, prefix, before)

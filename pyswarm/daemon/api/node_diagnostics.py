@@ -21,6 +21,8 @@ _TIMEOUT = 3.0
 """Seconds in which a node must answer, including the wait for a turn."""
 _AT_ONCE = 32
 """The number of requests to nodes that one call has open."""
+_WITH_OUTPUT = (Code.NOT_READY, Code.FAILING_REQUESTS)
+"""These findings show the output of their task also while it runs."""
 
 
 async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, streams: NodeStreams) -> list[Finding]:
@@ -33,7 +35,7 @@ async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, str
             return [finding]
         if task.id not in facts:
             facts[task.id] = asyncio.create_task(_facts(streams, task, turns))
-        if finding.code is Code.NOT_READY or (is_dead(task) and task.status.container is not None):
+        if finding.code in _WITH_OUTPUT or (is_dead(task) and task.status.container is not None):
             output = await _output(control, task, turns)
             finding = replace(finding, details=quoted("last output of the task", output))
         parts = _completed(finding, await facts[task.id])

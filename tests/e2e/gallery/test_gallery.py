@@ -100,17 +100,31 @@ def responses(requests: list[Request]) -> set[str]:
 
 
 def unexcused_failures(stack: Stack, outcome: Outcome) -> list[Request]:
-    """Return the failed requests that neither an announced outage nor a reported kill explains."""
+    """Return the failed requests that no announced outage, reported kill or page from before the switch explains."""
     service = rf"\b{outcome.stack_name}_({'|'.join(stack.serving)})"
     if any(re.search(service, line) for line in announcements(outcome)):
         return []
-    failures = [request for request in outcome.requests if request.error]
+    failures = [request for request in outcome.requests if request.error and not spans_switch(request, outcome)]
     for line in outcome.command.output.splitlines():
         if failures and "killed after" in line and re.search(service, line):
             # A kill ends only the requests that are open at that moment.
             kill = min(request.ended for request in failures)
             failures = [request for request in failures if request.began > kill]
     return failures
+
+
+def spans_switch(request: Request, outcome: Outcome) -> bool:
+    """Return whether an asset is missing because the switch came between its page and itself.
+
+    Only a volume with the assets of both versions prevents this. A page that was asked for after the node's first
+    response from the new version does not count, so two versions that serve side by side fail the test.
+    """
+    page = request.page
+    if page is None or request.error != "status 404" or page.version != outcome.requests[0].version:
+        return False
+    on_node = [other for other in outcome.requests if other.address == request.address]
+    new = [other.ended for other in on_node if other.version not in ("", page.version)]
+    return bool(new) and page.began < min(new)
 
 
 def announcements(outcome: Outcome) -> list[str]:
@@ -122,7 +136,8 @@ def figures(outcome: Outcome) -> str:
     command = outcome.command
     failures = [request for request in outcome.requests if request.error]
     lines = [
-        f"gallery: {outcome.stack_name}: {len(outcome.requests)} requests, {len(failures)} failed, "
+        f"gallery: {outcome.stack_name}: {len(outcome.requests)} requests, {len(failures)} failed "
+        f"({sum(spans_switch(request, outcome) for request in failures)} assets across the switch), "
         f"{len(announcements(outcome))} announced outages, "
         f"exit code {command.exit_code} after {command.ended - command.began:.0f} s"
     ]

@@ -34,6 +34,9 @@ class Request(NamedTuple):
     ended: float
     body: str
     error: str
+    address: str
+    page: "Request | None" = None
+    """For an asset, the request of the page that names it."""
 
     @property
     def version(self) -> str:
@@ -45,6 +48,7 @@ class Request(NamedTuple):
 class _Connection(HTTPConnection):
     def __init__(self, site: Site, address: str) -> None:
         super().__init__(site.host)
+        self.address = address
         self._target = (address, site.port)
 
     def connect(self) -> None:
@@ -65,7 +69,7 @@ class Visitor:
         with self._connection() as connection:
             page = self._send(connection, "GET", "/")
             for asset in re.findall(r'src="([^"]+)"', page.body):
-                self._send(connection, "GET", asset)
+                self._send(connection, "GET", asset, page)
             self._send(connection, "POST", "/orders")
 
     def load_report(self) -> None:
@@ -75,7 +79,7 @@ class Visitor:
     def _connection(self) -> closing[_Connection]:
         return closing(_Connection(self._site, next(self._addresses)))
 
-    def _send(self, connection: HTTPConnection, method: str, path: str) -> Request:
+    def _send(self, connection: _Connection, method: str, path: str, page: Request | None = None) -> Request:
         began = time.time()
         try:
             connection.request(method, path)
@@ -85,7 +89,7 @@ class Visitor:
         except (OSError, HTTPException) as problem:
             connection.close()
             body, error = "", repr(problem)
-        request = Request(path, began, time.time(), body, error)
+        request = Request(path, began, time.time(), body, error, connection.address, page)
         self.requests.append(request)
         return request
 

@@ -60,7 +60,8 @@ def test_backend_without_a_port_switches_unnoticed_and_its_errors_revert_it(shop
         requests.wait_for("2")
         assert requests.failures == []
         tasks = shop.running("back")
-        output = shop.deploy(behind_proxy(with_orders("3", status=500)), exit_code=1)
+        output = shop.deploy(behind_proxy(f"echo no table coupons; {with_orders('3', status=500)}"), exit_code=1)
+        assert "| no table coupons" in output
         assert "got a 5xx status with the new version" in output
         assert "Release 3 was reverted: release 2 serves" in output
         requests.wait_for("2")

@@ -14,6 +14,7 @@ from manager.control.for_teams import own_findings
 from manager.control.releases.progress import Judge
 from manager.control.releases.service_progress import Verdict
 from manager.diagnosis import Code, Finding, Severity, in_order, of_task
+from manager.diagnosis.releases import sources_of_errors
 from manager.queries.releases import (
     changed_services,
     differing_services,
@@ -104,6 +105,8 @@ async def inspect(request: web.Request) -> web.Response:
     elif release.state == State.SUCCEEDED:
         verdicts = {member.name: Verdict(Progress.DONE) for member in changed_services(release)}
     found = {name: _findings(view, release, name, verdict, now) for name, verdict in verdicts.items()}
+    for name, finding in sources_of_errors(view, release).items():
+        found[name] = [*found.get(name, ()), finding]
     if WHOLE_VIEW in request:
         found = {name: own_findings(request[CALLER].rights, items) for name, items in found.items()}
     parts = await asyncio.gather(*(_progress(request, verdicts[name], found[name]) for name in verdicts))

@@ -48,6 +48,16 @@ def test_display_omits_the_warnings_of_a_usual_start_but_a_failure_names_them():
         assert verification.causes == [blocked, slow]
 
 
+def test_display_warns_of_a_dependency_only_if_there_is_something_to_do():
+    waits = {"Kind": "dependency", "Severity": "warning", "Message": "waits"}
+    fails = {"Kind": "dependency", "Severity": "warning", "Message": "db fails", "Remedy": "read its log"}
+    verification = Verification(lambda: [waits, fails])
+    for now in (0, 100):
+        verification.checked(Report(), now)
+        lines = verification.shown(is_up=False)
+    assert [line.text.strip() for line in lines] == ["db fails", "read its log"]
+
+
 def test_log_gets_a_crash_loop_only_once():
     verification, display, written = Verification(lambda: [failures(number)]), PlainLines(), ""
     for number in range(1, 20):

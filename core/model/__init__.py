@@ -5,6 +5,7 @@ of its subject, and `objects` lists them all. Their times are nanoseconds since 
 """
 
 from core.model.autoscale import AutoscaleStep
+from core.model.backups import BackupCheck, BackupSnapshot, BackupTarget, BackupTargetSpec, VolumeRuns
 from core.model.certificates import Certificate, CertificateSpec, PendingOrder
 from core.model.cluster import Cluster, RootCA, RootRotation
 from core.model.container import (
@@ -152,21 +153,11 @@ from core.model.status import (
 )
 from core.model.task import FailureStreak, MainTask, Peers, Task
 from core.model.teams import Gateway, GatewaySpec, Quota, TaskLimits, Team, TeamSpec, Token, TokenChange, User, UserSpec
-from core.model.volumes import (
-    BackupCheck,
-    BackupSnapshot,
-    BackupTarget,
-    BackupTargetSpec,
+from core.model.volume_messages import (
     CopyKind,
-    DataLeft,
     LocalState,
     LocalVolume,
     NodeVolumes,
-    TransferStep,
-    Volume,
-    VolumeAction,
-    VolumeClaim,
-    VolumeCommand,
     VolumeCopy,
     VolumeHome,
     VolumeImage,
@@ -174,8 +165,15 @@ from core.model.volumes import (
     VolumeJobKind,
     VolumeJobStatus,
     VolumeOrders,
+)
+from core.model.volumes import (
+    DataLeft,
+    TransferStep,
+    Volume,
+    VolumeAction,
+    VolumeClaim,
+    VolumeCommand,
     VolumeRemoval,
-    VolumeRuns,
     VolumeSpec,
     VolumeTransfer,
 )

@@ -9,7 +9,7 @@ from core.model.spec import NodeSpec
 from core.model.states import Role
 from core.model.status import ManagerStatus, NodeDescription, NodeStatus, PortError
 from core.model.tunnels import Tunnel
-from core.model.volumes import NodeVolumes
+from core.model.volume_messages import NodeVolumes
 
 
 @dataclass(frozen=True, slots=True)

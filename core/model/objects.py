@@ -1,5 +1,6 @@
 """The union of all kinds of stored objects."""
 
+from core.model.backups import BackupTarget
 from core.model.certificates import Certificate
 from core.model.cluster import Cluster
 from core.model.images import Image
@@ -13,7 +14,7 @@ from core.model.secrets_and_configs import Config, Secret
 from core.model.service import Service
 from core.model.task import Task
 from core.model.teams import Gateway, Team, User
-from core.model.volumes import BackupTarget, Volume
+from core.model.volumes import Volume
 
 StoreObject = (
     Cluster

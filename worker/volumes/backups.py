@@ -11,7 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from core.model.volumes import INCOMING, LATEST, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.model import BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings import volumes
 from core.settings.retention import Retention, listed
 from core.settings.volumes import BackupMode

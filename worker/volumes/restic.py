@@ -17,7 +17,7 @@ from typing import TypeVar
 from core.errors import InvalidArgument
 from core.linux.filesystems import is_on_network
 from core.logs import logger
-from core.model.volumes import BackupSnapshot
+from core.model import BackupSnapshot
 from core.settings import backup_credentials
 from core.settings.retention import Retention
 from worker.programs import DIES_WITH_DAEMON, Program, started

@@ -5,7 +5,9 @@ from datetime import UTC, datetime
 from itertools import takewhile
 
 from core.clock import SECOND
-from core.model.volumes import LATEST, BackupSnapshot, VolumeJob, volume_id_in
+from core.model import BackupSnapshot, VolumeJob
+from core.model.backups import volume_id_in
+from core.model.volumes import LATEST
 from core.settings.retention import Snapshots
 from worker.volumes.interfaces import VolumeError
 

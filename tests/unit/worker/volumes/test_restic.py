@@ -12,7 +12,7 @@ import pytest
 
 from core.clock import SECOND
 from core.event_loop import EventLoop
-from core.model.volumes import BackupSnapshot
+from core.model import BackupSnapshot
 from core.settings.retention import Retention
 from tests.support.servers.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
 from tests.support.waiting import eventually

@@ -2,7 +2,8 @@
 
 import pytest
 
-from core.model.volumes import LATEST, BackupSnapshot, VolumeJob
+from core.model import BackupSnapshot, VolumeJob
+from core.model.volumes import LATEST
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.snapshot_choice import choose_snapshot
 

@@ -1,0 +1,124 @@
+"""Backup targets, their snapshots, and the runs that make and check copies.
+
+Times are nanoseconds since the epoch; 0 means none. Sizes are bytes.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from core.model.meta import Meta
+
+
+def volume_id_in(tag: str) -> str:
+    """Return the id of the volume that has this `Volume.data_tag`."""
+    return tag.rpartition("-")[0]
+
+
+@dataclass(frozen=True, slots=True)
+class BackupSnapshot:
+    id: str = ""
+    at: int = 0
+    """The time of the data."""
+    size: int = 0
+    tag: str = ""
+    """The `Volume.data_tag` at the time of the backup."""
+    partners: tuple[str, ...] = ()
+    """The names of the other volumes that were copied in the same pause. Their snapshots have the same time."""
+    is_manual: bool = False
+    """Whether a user or a release has requested the backup."""
+
+    @property
+    def volume_id(self) -> str:
+        return volume_id_in(self.tag)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeRuns:
+    """The state of a volume's backups or standby copy, or of the leader's runs on a backup target."""
+
+    run_id: str = ""
+    """Set while a run is in progress."""
+    started_at: int = 0
+    """When the latest run began."""
+    finished_at: int = 0
+    error: str = ""
+    """Why the latest finished run failed."""
+    failures: int = 0
+    """The number of runs that failed in a row."""
+    data_at: int = 0
+    """The time of the data in the newest complete copy."""
+    enabled_at: int = 0
+    """When the runs were switched on, or got their present `schedule`."""
+    place: str = ""
+    """The name of the backup target, or the id of the standby node."""
+    has_stopped: bool = False
+    """Whether the tasks were stopped for the run in progress (backup mode `stop`)."""
+    schedule: str = ""
+    """The cron expression with its time zone; empty for an interval."""
+    hostname: str = ""
+    """The standby node's name, for messages after the node's removal."""
+    is_manual: bool = False
+    """Whether a user or a release has requested the latest backup, which then stays for a week at least."""
+    partners: tuple[str, ...] = ()
+    """The names of the other volumes of the latest run. All are copied in one pause."""
+    pause: int = 0
+    """How long (ns) the latest finished run has paused or stopped the containers."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupCheck:
+    """Whether a volume's newest backup can be read without its home. Nodes try this one after the other."""
+
+    data_at: int = 0
+    """The time of the backup that the latest check concerns."""
+    writer: str = ""
+    """The name of the node that has made this backup."""
+    home_id: str = ""
+    """The volume's home at the time of the check."""
+    run_id: str = ""
+    """Set while a node tries to read the backup."""
+    node_id: str = ""
+    """The node that tries, or has tried last."""
+    tried: tuple[str, ...] = ()
+    """The ids of the nodes that have failed in the check in progress."""
+    finished_at: int = 0
+    failures: int = 0
+    """The number of checks that have failed in a row. The backup counts only if this is 0."""
+    error: str = ""
+    """Why the last node that has failed could not read the backup."""
+    read_at: int = 0
+    """The time of the newest backup that has passed a check."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupTargetSpec:
+    name: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    url: str = ""
+    """A location in restic's syntax, such as `s3:https://host/bucket` or `/mnt/backups`. Each volume has the
+    repository `URL/NAME`."""
+    secret: str = ""
+    """The name of a secret with lines such as `RESTIC_PASSWORD=...`. Its newest version is used."""
+    min_keep: str = ""
+    """The snapshots that stay whatever a plan's `keep` says, such as `7d,4w`, or `off`. Empty for the default."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupTarget:
+    """A place for backups of volumes and of the cluster."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: BackupTargetSpec = field(default_factory=BackupTargetSpec)
+    cluster_backup: VolumeRuns = field(default_factory=VolumeRuns)
+    check: VolumeRuns = field(default_factory=VolumeRuns)
+    """The checks of all repositories. `data_at` is the time of the last one that has passed."""
+    passed_checks: int = 0
+    """Selects the part of the data that the next check reads."""
+    failed_repositories: tuple[str, ...] = ()
+    """The names of the repositories whose latest check has failed."""
+    damaged_repositories: tuple[str, ...] = ()
+    """Those of `failed_repositories` in which a check has found errors."""
+
+    def repository(self, name: str) -> str:
+        return f"{self.spec.url.rstrip('/')}/{name}"

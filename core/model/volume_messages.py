@@ -82,7 +82,7 @@ class VolumeJobStatus:
     pause: int = 0
     """For BACKUP and SEND_STANDBY: how long (ns) the containers were paused or stopped, also after a failure."""
     partner_snapshots: Mapping[str, str] = field(default_factory=dict)
-    """For RESTORE: see `VolumeTransfer.partner_snapshots`."""
+    """For RESTORE: see `VolumeTransfer.partner_snapshots`. The node reports them before it fetches the data."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -91,6 +91,8 @@ class VolumeTransfer:
     """The id of the restored snapshot, once it has been copied."""
     partner_snapshots: Mapping[str, str] = field(default_factory=dict)
     """The ids of the other snapshots of its pause, by their volumes' names. An id is empty if it was not found."""
+    adds_partners: bool = False
+    """Whether the other volumes of the snapshot's pause join this restore when the node reports them."""
 
     @property
     def is_active(self) -> bool:

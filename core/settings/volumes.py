@@ -131,6 +131,12 @@ def is_name(text: str) -> bool:
     return len(text) <= MAX_NAME and NAME.fullmatch(text) is not None
 
 
+def check_name(name: str) -> None:
+    """Raise InvalidArgument unless a volume can have this name."""
+    if not is_name(name):
+        raise InvalidArgument(f"{name!r} is not a valid volume name: use letters, digits, '_', '.' and '-'")
+
+
 def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
     """Return the labels that are settings."""
     return {key: value for key, value in labels.items() if key.startswith(PREFIX)}

@@ -61,6 +61,7 @@ from manager.queries.finding import OF_HOSTS, SubjectKind
 from manager.queries.lookup import find_newest_task, find_service
 from manager.state.store import STORED, Event, Kind, Store, View, lookup
 from manager.streams.watch import Changes, Selector
+from manager.teams import policy
 from manager.teams.rights import Rights
 from manager.teams.visible import Views, Visible
 
@@ -115,6 +116,11 @@ class TeamControl(AdminCalls):
         if self._rights.role_for(name) < Access.DEPLOYER:
             self._on_change(name)
             raise self._refusal(name)
+
+    def require_restore(self, name: str, target: str) -> None:
+        """Raise PermissionDenied unless the user may restore the volume with this name from the backup target."""
+        self.require(name)
+        policy.check_volume_command(self._store, VolumeCommand(VolumeAction.RESTORE, name, target=target))
 
     async def check_kind(self, kind: Kind) -> None:
         await self._control.check_kind(kind)

@@ -49,6 +49,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
+    "pyswarm.daemon.node.stored_backups",
     "pyswarm.daemon.node.target_recovery",
     "pyswarm.daemon.metrics.images",
     "pyswarm.daemon.metrics.precautions",

@@ -309,6 +309,10 @@ class NodeApi(Protocol):
         """Like `restore`, from a backup target. Raise FailedPrecondition if that fails, or the old cluster answers."""
         ...
 
+    async def stored_backups(self, target: str, name: str) -> Sequence[BackupSnapshot]:
+        """Return the snapshots in the repository `name` of a backup target, oldest first. Only managers can."""
+        ...
+
     def status(self) -> LocalNode: ...
 
     def has_several_addresses(self) -> bool:

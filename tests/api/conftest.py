@@ -27,6 +27,7 @@ def node(engine: FakeEngine, tmp_path: Path) -> FakeNode:
     node.engine_url = engine.url
     node.local_images = FolderImages(tmp_path / "blobs")
     node.audit_folder = tmp_path / "audit"
+    node.restic_cache = tmp_path / "restic"
     return node
 
 

@@ -6,7 +6,7 @@ import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -234,8 +234,14 @@ class Backups:
     async def _from_backup(self, job: VolumeJob, folder: Path, report: Report) -> int:
         """Create `folder/data`. Return the data's time."""
         repository, snapshot = await self._find(job)
+        partners = await self._partner_snapshots(job, snapshot)
+
+        def with_partners(status: VolumeJobStatus) -> None:
+            report(replace(status, partner_snapshots=partners))
+
+        with_partners(VolumeJobStatus(total=snapshot.size))
         restored = folder / "restored"
-        async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, report):
+        async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, with_partners):
             await repository.restore(snapshot.id, restored, *["--no-lock"] * job.without_lock)
         top = [path.name for path in restored.glob("*")]
         if top not in _TOP_FOLDERS or (restored / top[0]).is_symlink() or not (restored / top[0]).is_dir():
@@ -243,11 +249,11 @@ class Backups:
         (restored / top[0]).rename(folder / "data")
         restored.rmdir()
         (folder / _SNAPSHOT_FILE).write_text(snapshot.id)
-        (folder / _PARTNERS_FILE).write_text(json.dumps(await self._partner_snapshots(job, snapshot)))
+        (folder / _PARTNERS_FILE).write_text(json.dumps(partners))
         return snapshot.at
 
     async def _partner_snapshots(self, job: VolumeJob, snapshot: BackupSnapshot) -> dict[str, str]:
-        """Return `VolumeJobStatus.partner_snapshots`. They are only advice, so errors do not fail the restore."""
+        """Return `VolumeJobStatus.partner_snapshots`. Errors do not fail the job: the leader may need no partner."""
         ids = dict.fromkeys(filter(volumes.is_name, snapshot.partners), "")
         for name in ids:
             with suppress(VolumeError):

@@ -21,7 +21,7 @@ from core.model import (
     VolumeTransfer,
 )
 from core.model.volumes import LATEST, STANDBY
-from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, is_name, parse_min_keep, settings_of
+from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
 from manager.queries.bindings import claimants, policy_of, present, users_of
 from manager.queries.nodes import has_feature, hostname_of, is_usable
 from manager.queries.tasks import is_dead
@@ -48,8 +48,7 @@ def apply(tx: Transaction, command: VolumeCommand, new_id: str, now: int) -> Non
     Raises NotFound, AlreadyExists, InvalidArgument and FailedPrecondition.
     """
     for name in filter(None, (command.name, command.new_name)):
-        if not is_name(name):
-            raise InvalidArgument(f"{name!r} is not a valid volume name: use letters, digits, '_', '.' and '-'")
+        check_name(name)
     _ACTIONS[command.action](tx, _Request(command, new_id, now))
 
 
@@ -69,16 +68,6 @@ def _stored_or_new(tx: Transaction, name: str, new_id: str) -> Volume:
     if tx.named(Volume, name) is None and tx.get(Volume, name) is None:
         tx.create(homes.new_volume(tx, new_id, name))
     return _stored(tx, name)
-
-
-def _idle(view: View, volume: Volume) -> Volume:
-    name = volume.spec.name
-    if volume.transfer is not None and volume.transfer.is_active:
-        busy = advice.on_transfer(view, name, volume.transfer)
-        raise FailedPrecondition(f"{busy}: wait, or run `pyswarm volume move {name} --cancel`")
-    if volume.removed:
-        raise FailedPrecondition(f"volume {name} is being removed")
-    return volume
 
 
 def _check_home_is_off(view: View, volume: Volume, command: VolumeCommand) -> None:
@@ -119,7 +108,7 @@ def _adopt(tx: Transaction, request: _Request) -> None:
     if not command.node:
         raise InvalidArgument("name the node that has the data with --node")
     node = lookup(tx, Node, command.node)
-    volume = _idle(tx, _stored_or_new(tx, command.name, request.new_id))
+    volume = transfers.idle(tx, _stored_or_new(tx, command.name, request.new_id))
     if node.id == volume.node_id and not command.copy_id and not homes.is_missing(tx, volume):
         tx.update(replace(volume, left=None))
         return
@@ -177,7 +166,7 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
 
 
 def _forget(tx: Transaction, request: _Request) -> None:
-    volume = _idle(tx, _stored(tx, request.command.name))
+    volume = transfers.idle(tx, _stored(tx, request.command.name))
     _check_home_is_off(tx, volume, request.command)
     if not homes.is_missing(tx, volume):
         _check_can_be_set_aside(tx, volume, tx.node(volume.node_id))
@@ -200,7 +189,7 @@ def _remove(tx: Transaction, request: _Request) -> None:
         _stored(tx, command.name)
     volume = _stored_or_new(tx, command.name, request.new_id)
     if not volume.removed:
-        _idle(tx, volume)
+        transfers.idle(tx, volume)
     if command.copy_id:
         removals = (*volume.removals, _copy_removal(tx, volume, request))
         # An object that only exists for this removal ends with it.
@@ -253,7 +242,7 @@ def _cancel(tx: Transaction, request: _Request) -> None:
 
 
 def _backup(tx: Transaction, request: _Request) -> None:
-    volume = _idle(tx, _stored(tx, request.command.name))
+    volume = transfers.idle(tx, _stored(tx, request.command.name))
     name, plan = volume.spec.name, settings_of(volume.labels).backup
     if plan is None:
         raise FailedPrecondition(
@@ -265,7 +254,7 @@ def _backup(tx: Transaction, request: _Request) -> None:
         raise FailedPrecondition(f"volume {name} has no data yet")
     others = partners.of_copies(tx, volume, partners.backup_terms)
     for each in (volume, *others):
-        if not runs.can_run(tx, _idle(tx, each)):
+        if not runs.can_run(tx, transfers.idle(tx, each)):
             obstacle = advice.obstacle_of(tx, each) or "has not prepared it yet"
             raise FailedPrecondition(advice.on_obstacle(tx, each, obstacle))
     # A backup that is running may lack the latest changes, so this one takes its place.
@@ -286,8 +275,8 @@ def _restore(tx: Transaction, request: _Request) -> None:
         target = ""
     else:
         snapshot, target = _snapshot(tx, source, command)
-    volume = _idle(tx, _stored_or_new(tx, command.new_name or command.name, request.new_id))
-    others = [_idle(tx, other) for other in partners.of_restore(tx, command)]
+    volume = transfers.idle(tx, _stored_or_new(tx, command.new_name or command.name, request.new_id))
+    others = [transfers.idle(tx, other) for other in partners.of_restore(tx, command)]
     for each in (volume, *others):
         _check_home_is_off(tx, each, command)
     if wanted is None and volume.node_id and advice.obstacle_of(tx, volume) in ("", advice.LOST):
@@ -304,16 +293,12 @@ def _restore(tx: Transaction, request: _Request) -> None:
         of_volume=command.name,
         node_is_off=command.node_is_off,
     )
-    _start_restore(tx, volume, transfer)
+    adds_partners = snapshot != STANDBY and not (is_trial or command.alone)
+    transfers.start_restore(tx, volume, replace(transfer, adds_partners=adds_partners))
     for other in others:
         matching = partners.matching_copy(tx, command, volume, other)
-        _start_restore(tx, other, replace(transfer, snapshot=matching, of_volume=other.spec.name))
-
-
-def _start_restore(tx: Transaction, volume: Volume, transfer: VolumeTransfer) -> None:
-    # `has_data` keeps tasks from starting with an empty volume if the restore fails.
-    has_data = volume.has_data or not volume.node_id
-    tx.update(replace(volume, transfer=transfer, has_data=has_data, awaits_restore=False))
+        if matching:
+            transfers.start_restore(tx, other, replace(transfer, snapshot=matching, of_volume=other.spec.name))
 
 
 def _check_name_is_free(view: View, name: str) -> None:

@@ -38,7 +38,7 @@ from manager.queries.tasks import is_live, neighbours, spec_changed, successor, 
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist
-from manager.storage.volumes import backup_checks, homes, recovery, runs, transfers
+from manager.storage.volumes import backup_checks, homes, recovery, reported_partners, runs, transfers
 from manager.storage.volumes.orders import volumes_of_node
 from manager.storage.volumes.placement import claim_on, store_found, with_owner
 
@@ -212,6 +212,7 @@ class VolumeKeeper:
         if volume.transfer is not None and volume.transfer.is_active:
             if transfers.stops_tasks(volume):
                 self._replace_all(tx, volume, now)
+            reported_partners.add_to_restore(tx, volume.transfer, self._ids, now)
             transfers.advance(tx, volume.transfer, now)
             return None
         self._tasks.extend(task.id for task in claimants(tx, volume) if is_live(task) and must_be_replaced(tx, task))

@@ -11,6 +11,7 @@ from core.errors import FailedPrecondition
 from core.levels import LEVEL_0_5
 from core.model import BackupSnapshot, Node, Volume, VolumeAction, VolumeCommand, VolumeRuns
 from core.model.volumes import LATEST, STANDBY
+from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import PARTNERS, BackupMode, Settings, settings_of
 from manager.queries.bindings import used_together, users_of
 from manager.queries.nodes import has_feature
@@ -58,7 +59,7 @@ def _candidates(view: View, volume: Volume, terms: Terms) -> list[Volume]:
 
     def counts(other: Volume) -> bool:
         has_copies = other.has_data and not other.removed and terms(settings_of(other.labels)) is not None
-        return has_copies and other.node_id == volume.node_id and _have_same_team(view, volume, other)
+        return has_copies and other.node_id == volume.node_id and _have_same_team(view, volume, other.spec.name)
 
     return used_together(view, volume, counts)[1:] if counts(volume) else []
 
@@ -68,7 +69,7 @@ def names_of(volumes: Iterable[Volume]) -> tuple[str, ...]:
 
 
 def of_restore(view: View, command: VolumeCommand) -> list[Volume]:
-    """Return the volumes that the command restores besides the one that it names."""
+    """Return the further volumes that the command restores, as far as the managers know its snapshot."""
     volume = view.named(Volume, command.name)
     is_in_place = command.action is VolumeAction.RESTORE and command.new_name in ("", command.name)
     if volume is None or command.alone or not is_in_place:
@@ -80,14 +81,21 @@ def of_restore(view: View, command: VolumeCommand) -> list[Volume]:
 
 
 def matching_copy(view: View, command: VolumeCommand, volume: Volume, other: Volume) -> str:
-    """Return the `VolumeTransfer.snapshot` for a result of `of_restore`. Raises FailedPrecondition."""
+    """Return the `VolumeTransfer.snapshot` for a result of `of_restore`. Raises FailedPrecondition.
+
+    Return an empty string if only the repository can tell. See `reported_partners`.
+    """
     if command.snapshot.lower() == STANDBY:
         return _matching_standby(view, volume, other)
     chosen = _known_snapshot(volume, command)
     assert chosen is not None
     match = next((item for item in other.snapshots if item.at == chosen.at), None)
+    lists_all_snapshots = 0 < len(other.snapshots) < MAX_SNAPSHOTS
+    if match is None and not lists_all_snapshots:
+        return ""
     if match is None:
-        raise _mismatch(volume, other, f"backup of {advice.time_of(chosen.at)}", "Choose another one with --from")
+        copy = f"backup of {advice.time_of(chosen.at)}"
+        raise mismatch(volume, other.spec.name, copy, "Choose another one with --from")
     return LATEST if _wants_latest(command) and match == other.newest_snapshot else match.id
 
 
@@ -107,24 +115,32 @@ def _matching_standby(view: View, volume: Volume, other: Volume) -> str:
     node, copy = advice.standby_copies(view, volume.spec.name)[0]
     places = [(place.id, found.at) for place, found in advice.standby_copies(view, other.spec.name)]
     if (node.id, copy.at) not in places:
-        raise _mismatch(volume, other, f"standby copy of {advice.time_of(copy.at)}", "Restore a backup")
+        raise mismatch(volume, other.spec.name, f"standby copy of {advice.time_of(copy.at)}", "Restore a backup")
     return STANDBY
 
 
-def _mismatch(volume: Volume, other: Volume, copy: str, remedy: str) -> FailedPrecondition:
+def mismatch(volume: Volume, partner: str, copy: str, remedy: str) -> FailedPrecondition:
     name = volume.spec.name
     return FailedPrecondition(
-        f"volume {name} is restored together with {other.spec.name}, which has no {copy}. A database could be "
+        f"volume {name} is restored together with {partner}, which has no {copy}. A database could be "
         f"damaged by data of different times. {remedy}, or add --alone to restore only {name}"
     )
 
 
 def _still_partners(view: View, volume: Volume, names: Iterable[str]) -> list[Volume]:
-    """Return the named volumes, except those that were removed, or that now belong to other tasks or another team."""
-    together = names_of(used_together(view, volume, lambda other: True))
-    found = (view.named(Volume, name) for name in names if name in together or not users_of(view, name))
-    return [other for other in found if other and not other.removed and _have_same_team(view, volume, other)]
+    found = (view.named(Volume, name) for name in names if is_still_partner(view, volume, name))
+    return [other for other in found if other and not other.removed]
 
 
-def _have_same_team(view: View, volume: Volume, other: Volume) -> bool:
-    return team_of(view, volume.spec.name) == team_of(view, other.spec.name)
+def is_still_partner(view: View, volume: Volume, name: str) -> bool:
+    """Return false if the named volume, which need not be stored, now belongs to other tasks or to another team."""
+    if not _have_same_team(view, volume, name):
+        return False
+    users = users_of(view, name)
+    if view.named(Volume, name) is None:
+        return not users or any(user in users for user in users_of(view, volume.spec.name))
+    return not users or name in names_of(used_together(view, volume, lambda other: True))
+
+
+def _have_same_team(view: View, volume: Volume, name: str) -> bool:
+    return team_of(view, volume.spec.name) == team_of(view, name)

@@ -66,6 +66,17 @@ def is_busy(volume: Volume) -> bool:
     return volume.transfer is not None and volume.transfer.is_active
 
 
+def idle(view: View, volume: Volume) -> Volume:
+    """Return the volume. Raises FailedPrecondition while it is being moved, restored or removed."""
+    name = volume.spec.name
+    if volume.transfer is not None and volume.transfer.is_active:
+        busy = advice.on_transfer(view, name, volume.transfer)
+        raise FailedPrecondition(f"{busy}: wait, or run `pyswarm volume move {name} --cancel`")
+    if volume.removed:
+        raise FailedPrecondition(f"volume {name} is being removed")
+    return volume
+
+
 def is_installing(volume: Volume) -> bool:
     """Return whether a transfer has brought the data to the home, which has not put it in place yet."""
     transfer = volume.transfer
@@ -114,6 +125,12 @@ def start_move(tx: Transaction, volume: Volume, to: Node | None, move_id: str, n
     transfer = VolumeTransfer(move_id, target.id, started_at=now, step_at=now, attempt=attempt)
     for each in volumes:
         tx.update(replace(each, transfer=transfer))
+
+
+def start_restore(tx: Transaction, volume: Volume, transfer: VolumeTransfer) -> None:
+    # `has_data` keeps tasks from starting with an empty volume if the restore fails.
+    has_data = volume.has_data or not volume.node_id
+    tx.update(replace(volume, transfer=transfer, has_data=has_data, awaits_restore=False))
 
 
 def _why_immovable(view: View, volume: Volume) -> str:

@@ -1,15 +1,15 @@
 """`volume move`, `backup` and `restore`."""
 
 import time
-from collections.abc import Iterator
 from functools import partial
+from typing import Literal
 
 import click
 
 from core.levels import LEVEL_0_5
 from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import BackupState
-from pyswarm.cli.output.printing import print_text, print_warnings
+from pyswarm.cli.output.printing import print_once, print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import (
@@ -26,7 +26,9 @@ from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago, seconds_of
 from pyswarm.client.lookups import resolve_node
+from pyswarm.client.progress.report import Report
 from pyswarm.client.texts.volumes import pause_of, restored_data, set_aside
+from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
 _BACKUP_RESULTS: dict[str, str] = {
@@ -142,25 +144,19 @@ def restore(
     if alone and client.feature_level() >= LEVEL_0_5:  # earlier versions always restore one volume
         fields["Alone"] = True
     started = send(client, name, "restore", Node=resolve_node(client, node), **fields)
-    names = [started["Name"], *started["Transfer"].get("Partners", ())]
-    restored = f"{name} as {new_name}" if new_name else " and ".join(names)
     destination = started["Transfer"]["Hostname"]
-    print_text(f"Restoring {restored} on {destination}")
-    _warn_of_others(started, snapshot, names)
+    names = [started["Name"], *started["Transfer"].get("Partners", ())]
+    print_text(f"Restoring {_subject(name, new_name, names)} on {destination}")
+    # Only the node can tell the partners of a snapshot that the managers do not list.
+    may_join = [] if alone else _other_volumes(started, snapshot, "Partners")
+    _warn_of_others(started, snapshot, [*names, *may_join])
     if detach:
         if not (snapshot or target):
             _print_newest_backup(read_volume(client, name))
         return
-    try:
-        for each in names:
-            wait_for_volume(client, each, partial(transfer_report, {**started, "Name": each}))
-    except click.ClickException:
-        for each in names:
-            _dismiss_failure(client, {**started, "Name": each})
-        raise
+    names = _wait_for_restore(client, started)
     transfer = read_volume(client, started["Name"]).get("Transfer", started["Transfer"])
-    when = restored_data(transfer, time.time())
-    result = f"Restored {restored} on {destination}{when}."
+    result = f"Restored {_subject(name, new_name, names)} on {destination}{restored_data(transfer, time.time())}."
     if new_name:
         print_text(result)
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
@@ -171,8 +167,47 @@ def restore(
     print_text(result)
     if before is not None and before["Hostname"]:
         print_text(set_aside(before))
-    if not alone:
-        print_warnings(_missing_partners(client, name, transfer, target or _target_of(started)))
+    _warn_of_others(started, snapshot, names)
+    print_warnings(
+        f"{partner} was backed up together with {name}, but is not restored: it now belongs to other tasks"
+        for partner in transfer.get("PartnerSnapshots", ())
+        if partner not in names and not alone
+    )
+
+
+def _subject(name: str, new_name: str, restored: list[str]) -> str:
+    return f"{name} as {new_name}" if new_name else " and ".join(restored)
+
+
+def _wait_for_restore(client: Client, started: api.Volume) -> list[str]:
+    """Wait until all volumes of the restore have their data, and return their names."""
+    try:
+        wait_for_volume(client, started["Name"], partial(_announcing_partners, started))
+        partners = [volume["Name"] for volume in _members(client, started) if volume["Name"] != started["Name"]]
+        for partner in partners:
+            wait_for_volume(client, partner, partial(transfer_report, {**started, "Name": partner}))
+    except click.ClickException:
+        for volume in _members(client, started):
+            _dismiss_failure(client, volume)
+        raise
+    return [started["Name"], *sorted(partners)]
+
+
+def _announcing_partners(started: api.Volume, volume: api.Volume | None) -> Report:
+    """Return the report on the restore, and name each volume that has joined it since its start."""
+    if volume is not None and _is_member(volume, started):
+        for partner in volume["Transfer"].get("Partners", ()):
+            if partner not in started["Transfer"].get("Partners", ()):
+                print_once(f"{partner} was backed up in the same pause, and is restored too")
+    return transfer_report(started, volume)
+
+
+def _members(client: Client, started: api.Volume) -> list[api.Volume]:
+    return [volume for volume in client.get(VOLUMES) if _is_member(volume, started)]
+
+
+def _is_member(volume: api.Volume, started: api.Volume) -> bool:
+    return "Transfer" in volume and volume["Transfer"]["ID"] == started["Transfer"]["ID"]
 
 
 def _own_snapshots(volume: api.Volume) -> list[api.Snapshot]:
@@ -201,31 +236,20 @@ def _warn_of_earlier_volume(volume: api.Volume, target: str) -> None:
     print_warnings([warning])
 
 
-def _missing_partners(client: Client, name: str, transfer: api.Transfer, target: str) -> Iterator[str]:
-    """Yield a warning for each volume of the restored snapshot's pause that has not been restored to the same time."""
-    for partner, snapshot in transfer.get("PartnerSnapshots", {}).items():
-        volume = find_volume(client, partner)
-        last = volume.get("Transfer") if volume else None
-        if last and last["Step"] == "done" and last.get("DataAt") == transfer.get("DataAt"):
-            continue
-        problem = f"{name} was backed up together with {partner}, which is not restored. A database needs both"
-        if snapshot:
-            flags = f"--target {target} --from {snapshot} --to {transfer['Hostname']} --alone"
-            yield f"{problem}: run `pyswarm volume restore {partner} {flags}`"
-        else:
-            yield f"{problem}, but its snapshot of that time was not found on {target}: choose another with --from"
-
-
 def _print_newest_backup(volume: api.Volume) -> None:
     if own := _own_snapshots(volume):
         age = ago(own[-1]["At"], time.time()).lower()
         print_text(f"Its newest known backup is snapshot {own[-1]['ID']}, made {age}.")
 
 
+def _other_volumes(volume: api.Volume, snapshot: str, key: Literal["Partners", "Apart"]) -> list[str]:
+    runs = volume.get("Standby") if snapshot.lower() == STANDBY else volume.get("Backup")
+    return runs.get(key, []) if runs else []
+
+
 def _warn_of_others(volume: api.Volume, snapshot: str, restored: list[str]) -> None:
     """Warn of the volumes of the same tasks that have copies too, but keep their present data."""
-    runs = volume.get("Standby") if snapshot.lower() == STANDBY else volume.get("Backup")
-    others = [*runs.get("Partners", ()), *runs.get("Apart", ())] if runs else []
+    others = [*_other_volumes(volume, snapshot, "Partners"), *_other_volumes(volume, snapshot, "Apart")]
     print_warnings(
         f"{other} keeps its present data, which may not fit the restored data of {volume['Name']}"
         for other in others
@@ -233,12 +257,10 @@ def _warn_of_others(volume: api.Volume, snapshot: str, restored: list[str]) -> N
     )
 
 
-def _dismiss_failure(client: Client, started: api.Volume) -> None:
+def _dismiss_failure(client: Client, volume: api.Volume) -> None:
     """End the warning about a failure that this command prints, and delete a volume that only the restore created.
 
     A new volume stays if a service mounts it, because that service would start without data.
     """
-    volume = find_volume(client, started["Name"])
-    transfer = volume.get("Transfer") if volume and (volume["NodeID"] or not volume["Services"]) else None
-    if transfer and (transfer["ID"], transfer["Step"]) == (started["Transfer"]["ID"], "failed"):
-        send(client, started["Name"], "cancel")
+    if volume["Transfer"]["Step"] == "failed" and (volume["NodeID"] or not volume["Services"]):
+        send(client, volume["Name"], "cancel")

@@ -1,16 +1,19 @@
 """`volume ls` and `volume backups`."""
 
 import time
+from collections.abc import Iterable, Sequence
 
 import click
 
+from core.levels import LEVEL_0_5
 from core.units import format_size
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, quiet_option
-from pyswarm.cli.volume.calls import print_problems, read_volume, volume_argument
-from pyswarm.client.connection import Client
+from pyswarm.cli.volume.calls import TARGETS, complete_targets, print_problems, read_volume, volume_argument
+from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import ago, local_time, natural_sort_key, seconds_of
 from pyswarm.client.texts.volumes import age_of_copy, snapshot_notes, status_of
 from pyswarm.client.volumes import VOLUMES
@@ -58,13 +61,79 @@ def _row(volume: api.Volume, now: float) -> Row:
     return row
 
 
-@command("backups", "List the newest backups of a volume, oldest first.")
+@command("backups", "List the newest backups of a volume, oldest first. Those of a removed volume are listed too.")
 @volume_argument
+@click.option(
+    "--target",
+    default="",
+    metavar="TARGET",
+    shell_complete=complete_targets,
+    help="Read all backups from this backup target (default for a removed volume: from each target).",
+)
 @format_option
 @quiet_option
 @click.pass_obj
-def list_backups(client: Client, name: str, template: str, quiet: bool) -> None:
-    volume, now = read_volume(client, name), time.time()
+def list_backups(client: Client, name: str, target: str, template: str, quiet: bool) -> None:
+    if target:
+        if not _list_stored_backups(client, name, [target], template, quiet):
+            raise click.ClickException(f"this manager finds no backups of volume {name} on {target}")
+        return
+    try:
+        volume = read_volume(client, name)
+    except ApiError as error:
+        targets = _searchable_targets(client) if error.status == NOT_FOUND else []
+        if not targets:
+            raise
+        if not _list_stored_backups(client, name, targets, template, quiet):
+            searched = ", ".join(targets)
+            raise click.ClickException(f"{error.message}. This manager finds no backups of it on {searched}") from None
+        return
+    _print_snapshots(volume["Snapshots"], template, quiet)
+    if quiet:
+        return
+    if not volume["Snapshots"]:
+        print_text(_without_snapshots(volume), err=True)
+    print_problems([volume])
+
+
+def _without_snapshots(volume: api.Volume) -> str:
+    name = volume["Name"]
+    if "Backup" not in volume:
+        return f"{name} has no backups. To schedule them: pyswarm volume update --backup TARGET {name}"
+    return f"To list earlier backups of this name: pyswarm volume backups --target {volume['Backup']['Target']} {name}"
+
+
+def _searchable_targets(client: Client) -> list[str]:
+    if client.feature_level() < LEVEL_0_5:
+        return []
+    return sorted(target["Spec"]["Name"] for target in client.get(TARGETS))
+
+
+def _list_stored_backups(client: Client, name: str, targets: Sequence[str], template: str, quiet: bool) -> bool:
+    """List the backups on each target, and return whether there are any. Fail at the end if one cannot be read."""
+    client.require_level(LEVEL_0_5, "--target")
+    path = ApiPath[list[api.Snapshot]](f"{path_to(VOLUMES, name)}/backups")
+    errors = []
+    has_found = False
+    for target in targets:
+        try:
+            snapshots = client.get(path, {"target": target})
+        except ApiError as error:
+            errors.append(error.message)
+            continue
+        if not snapshots:
+            continue
+        has_found = True
+        _print_snapshots(snapshots, template, quiet)
+        if not quiet:
+            print_text(f"To restore one: pyswarm volume restore {name} --target {target} --from SNAPSHOT", err=True)
+    if errors:
+        raise click.ClickException("\n".join(dict.fromkeys(errors)))
+    return has_found
+
+
+def _print_snapshots(snapshots: Iterable[api.Snapshot], template: str, quiet: bool) -> None:
+    now = time.time()
     rows = [
         Row(
             ID=snapshot["ID"],
@@ -73,13 +142,6 @@ def list_backups(client: Client, name: str, template: str, quiet: bool) -> None:
             Size=format_size(snapshot["Size"]),
             Note="; ".join(snapshot_notes(snapshot)),
         )
-        for snapshot in sorted(volume["Snapshots"], key=lambda snapshot: seconds_of(snapshot["At"]))
+        for snapshot in sorted(snapshots, key=lambda snapshot: seconds_of(snapshot["At"]))
     ]
     print_listing(_BACKUPS, rows, template, quiet)
-    if quiet:
-        return
-    if not rows and not volume.get("Backup"):
-        print_text(f"{name} has no backups. To schedule them: pyswarm volume update --backup TARGET {name}", err=True)
-    elif not rows:
-        print_text(f"Earlier backups in the repository of {name} are listed after its next backup.", err=True)
-    print_problems([volume])

@@ -104,6 +104,7 @@ _DEPLOYER = (
     "POST /pyswarm/stacks/{stack}/releases",
     "POST /pyswarm/stacks/{stack}/rollback",
     "POST /pyswarm/stacks/{stack}/cancel",
+    "GET /pyswarm/volumes/{ref}/backups",
     "POST /pyswarm/volumes/{ref}/update",
     "POST /pyswarm/volumes/{ref}/move",
     "POST /pyswarm/volumes/{ref}/cancel",

@@ -3,9 +3,10 @@
 The return types are protocols, so that mypy checks that the returned objects have every call and parameter.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from core.model import BackupSnapshot, BackupTarget
 from manager.control.api import ControlApi
 from manager.control.for_teams import TeamControl
 from manager.state.store import View
@@ -32,6 +33,12 @@ class TeamNode(AdminNodeCalls):
 
     def view(self) -> View:
         return self._control.visible.view
+
+    async def stored_backups(self, target: str, name: str) -> Sequence[BackupSnapshot]:
+        """Return the snapshots if the user could restore them."""
+        shared = await self._control.get_object(BackupTarget, target)
+        self._control.require_restore(name, shared.spec.name)
+        return await self._node.stored_backups(shared.id, name)
 
     def status(self) -> LocalNode:
         return replace(self._node.status(), error="", warnings=(), data_path=None, homes=())

@@ -151,6 +151,7 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/pyswarm/configs/{ref}/compare", secrets_and_configs.configs.compare),
     ("GET", "/pyswarm/volumes", volumes.list_volumes),
     ("GET", "/pyswarm/volumes/{ref}", volumes.inspect),
+    ("GET", "/pyswarm/volumes/{ref}/backups", volumes.stored_backups),
     *(("POST", f"/pyswarm/volumes/{{ref}}/{action}", volumes.command) for action in VOLUME_ACTIONS),
     ("DELETE", "/pyswarm/volumes/{ref}", volumes.remove),
     ("GET", "/pyswarm/services/{ref}/volumes", volumes.of_service),

@@ -18,7 +18,7 @@ from core.faults import describe
 from core.late_imports import import_late
 from core.linux.filesystems import Space
 from core.logs import logger
-from core.model import Role
+from core.model import BackupSnapshot, Role
 from identity.files import Locked
 from identity.unlock import parse_unlock_key
 from pyswarm.daemon.attachments.service import NodeAttachments
@@ -303,6 +303,12 @@ class LocalNodeApi:
         async with self._change_lock:
             self._check_in_no_cluster()
             return await self._start_new_member(recover(self._config, self._state, request))
+
+    async def stored_backups(self, target: str, name: str) -> Sequence[BackupSnapshot]:
+        await import_late("pyswarm.daemon.node.stored_backups")
+        from pyswarm.daemon.node.stored_backups import read_snapshots
+
+        return await read_snapshots(self._running_manager().store, target, name, self._state.restic_cache)
 
     async def leave(self, force: bool) -> Sequence[str]:
         async with self._change_lock:

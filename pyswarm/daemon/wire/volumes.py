@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from core.model import (
     Availability,
+    BackupSnapshot,
     BackupTarget,
     BackupTargetSpec,
     DataLeft,
@@ -89,7 +90,7 @@ def show_volume(view: View, volume: Volume, now: int) -> api.Volume:
             Transfer=_show_transfer(view, volume, volume.transfer) if volume.transfer else None,
         ),
         **_show_schedules(view, volume, now),
-        "Snapshots": list(_show_snapshots(volume)),
+        "Snapshots": [show_snapshot(volume, snapshot) for snapshot in volume.snapshots],
         "Copies": [copy for node in view.find(Node, "volume", name) for copy in _show_copies(view, volume, node)],
     }
 
@@ -113,15 +114,14 @@ def _show_departure(left: DataLeft) -> api.Departure:
     return {"Hostname": left.hostname, **omit_zero(At=optional_time(left.at)), "Reason": left.reason}
 
 
-def _show_snapshots(volume: Volume) -> Iterator[api.Snapshot]:
-    for item in volume.snapshots:
-        yield {
-            "ID": item.id,
-            **omit_zero(At=optional_time(item.at)),
-            "Size": item.size,
-            "Current": item.tag == volume.data_tag,
-            **omit_zero(Manual=item.is_manual, Foreign=item.volume_id != volume.id),
-        }
+def show_snapshot(volume: Volume, snapshot: BackupSnapshot) -> api.Snapshot:
+    return {
+        "ID": snapshot.id,
+        **omit_zero(At=optional_time(snapshot.at)),
+        "Size": snapshot.size,
+        "Current": snapshot.tag == volume.data_tag,
+        **omit_zero(Manual=snapshot.is_manual, Foreign=not volume.id or snapshot.volume_id != volume.id),
+    }
 
 
 def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> api.Transfer:

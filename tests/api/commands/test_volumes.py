@@ -16,7 +16,9 @@ from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster, make_native
 from tests.support.memory.volume_agents import MIB, VolumeAgents
+from tests.support.servers.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import eventually
+from worker.volumes.restic import Repository
 
 SHOP = """
 services:
@@ -457,15 +459,53 @@ async def test_volumes_of_one_task_are_backed_up_and_restored_with_one_command(p
     assert "wal keeps its present data" in alone.stderr
 
 
-async def test_restore_of_a_removed_volume_names_its_partners_until_they_are_restored(pyswarm, nodes):
+async def test_one_command_restores_a_removed_volume_and_its_partner(pyswarm, nodes):
     await add_backups(pyswarm)
-    first = await nodes.run(
-        "volume restore db --target nas --to w2", data_at=START, partner_snapshots={"wal": "abcd", "gone": ""}
-    )
-    assert "`pyswarm volume restore wal --target nas --from abcd --to w2 --alone`" in first.stderr
-    assert re.search("together with gone, .* not found on nas", first.stderr)
-    second = await nodes.run("volume restore wal --target nas --to w2", data_at=START, partner_snapshots={"db": "ef01"})
-    assert (second.exit, second.stderr) == (0, "")
+    both = await nodes.run("volume restore db --target nas --to w2", data_at=START, partner_snapshots={"wal": "abcd"})
+    assert (both.exit, nodes.cluster.store.named(Volume, "wal").hostname) == (0, "w2")
+    assert "Restored db and wal on w2" in both.stdout
+    assert "WARNING" not in both.stderr
+
+
+async def test_failed_restore_of_removed_volumes_leaves_none_of_them(pyswarm, nodes):
+    await add_backups(pyswarm)
+    failed = await nodes.run("volume restore db --target nas --to w2", partner_snapshots={"wal": "abcd", "gone": ""})
+    assert failed.exit == 1
+    assert re.search("together with gone, which has no readable backup .* on nas.*--alone", failed.stderr)
+    assert (await pyswarm("volume", "ls", "-q")).stdout == "shop_data\n"
+
+
+async def test_former_partner_that_other_tasks_use_stays_and_gets_a_warning(pyswarm, nodes):
+    await add_backups(pyswarm)
+    restored = await nodes.run("volume restore db --target nas --to w2", partner_snapshots={"shop_data": "abcd"})
+    assert "shop_data was backed up together with db, but is not restored" in restored.stderr
+    assert (restored.exit, nodes.volume.transfer) == (0, None)
+
+
+@pytest.mark.programs("restic")
+async def test_backups_of_a_removed_volume_are_read_from_the_targets(pyswarm, nodes, tmp_path):
+    await pyswarm("secret", "create", "keys", "-", stdin=CREDENTIALS.decode())
+    for target in ("empty", "nas"):
+        await pyswarm("volume", "target", "create", target, str(tmp_path / target), "--secret", "keys")
+    (tmp_path / "data").mkdir()
+    repository = Repository(new_repository(tmp_path / "nas/gone"), CREDENTIALS, tmp_path / "cache")
+    snapshot = await repository.back_up(tmp_path / "data", "removed-1", START, MIB)
+
+    listed = await pyswarm("volume", "backups", "gone")
+    assert [row[0] for row in cells(listed)] == ["SNAPSHOT", snapshot]
+    assert "pyswarm volume restore gone --target nas --from SNAPSHOT" in listed.stderr
+    assert (await pyswarm("volume", "backups", "-q", "--target", "nas", "gone")).lines == [snapshot]
+    typo = await pyswarm.run("volume", "backups", "typo")
+    assert typo.exit == 1
+    assert "volume typo not found. This manager finds no backups of it on empty, nas" in typo.stderr
+    assert "not a valid volume name" in (await pyswarm.run("volume", "backups", "--target", "nas", "_cluster")).stderr
+
+    await pyswarm("secret", "create", "other", "-", stdin="RESTIC_PASSWORD=wrong")
+    new_repository(tmp_path / "locked/gone")
+    await pyswarm("volume", "target", "create", "locked", str(tmp_path / "locked"), "--secret", "other")
+    partly = await pyswarm.run("volume", "backups", "-q", "gone")
+    assert (partly.exit, partly.lines) == (1, [snapshot])
+    assert "cannot read the backups on locked: cannot open the backup repository: the password" in partly.stderr
 
 
 async def test_restore_without_a_snapshot_names_the_newest_of_a_removed_volume(pyswarm, nodes):

@@ -1,10 +1,22 @@
-"""A deployer cannot erase the backups of a team's volume."""
+"""A deployer cannot erase the backups of a team's volume, and lists only those of the team."""
 
 import json
 from dataclasses import replace
 
+import pytest
+
 from core.clock import SECOND
-from core.model import BackupSnapshot, BackupTarget, BackupTargetSpec, Team, Volume, VolumeRuns, VolumeSpec
+from core.model import (
+    BackupSnapshot,
+    BackupTarget,
+    BackupTargetSpec,
+    Secret,
+    SecretSpec,
+    Team,
+    Volume,
+    VolumeRuns,
+    VolumeSpec,
+)
 from core.settings.volumes import BACKUP
 from tests.api.gateway.calls import call
 
@@ -29,3 +41,20 @@ async def test_volume_of_a_team_keeps_a_week_and_only_admins_change_that(gateway
     assert "deletes 3 more snapshots" in hazard["Message"]
     status, _ = await call(ana, "POST", "/pyswarm/backup-targets/nas/update", {"Name": "nas", "MinKeep": "off"})
     assert status == 403
+
+
+@pytest.mark.programs("restic")
+async def test_deployer_lists_the_backups_of_the_teams_volumes_on_the_teams_targets(gateway, cluster, tmp_path):
+    team = cluster.store.named(Team, "shop")
+
+    def add_targets(tx):
+        tx.update(replace(team, spec=replace(team.spec, allow=("backup:nas",))))
+        tx.create(Secret("s", spec=SecretSpec("keys", data=b"RESTIC_PASSWORD=x")))
+        for name in ("nas", "private"):
+            tx.create(BackupTarget(f"id-{name}", spec=BackupTargetSpec(name, {}, str(tmp_path / name), "keys")))
+
+    await cluster.write(add_targets)
+    ana = await gateway.session(await gateway.add_user("ana", "deployer:shop"))
+    for name, target, expected in (("shop_gone", "nas", 200), ("wiki_gone", "nas", 403), ("shop_gone", "private", 404)):
+        status, text = await call(ana, "GET", f"/pyswarm/volumes/{name}/backups?target={target}")
+        assert status == expected, text

@@ -9,13 +9,14 @@ from typing import Any, NoReturn
 
 from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.ids import new_id
-from core.model import ImageOrder
+from core.model import BackupSnapshot, ImageOrder
 from identity.unlock import parse_unlock_key
 from manager.ca import new_cluster
 from manager.control import ControlApi
 from manager.state.backup import BlobData, read_copy, write_copy
 from manager.state.store import View
 from manager.streams.node_streams import Streams
+from pyswarm.daemon.node.stored_backups import read_snapshots
 from pyswarm.daemon.node_api import (
     AlreadyInSwarm,
     Attachments,
@@ -67,6 +68,7 @@ class FakeNode:
         self.engine_url = "unix:///run/no-engine-here.sock"
         self.build_folder = Path("/dev/null/builds")
         self.audit_folder = Path("/dev/null/audit")
+        self.restic_cache = Path("/dev/null/restic")
         self.asked: list[object] = []
         self.local_images = FolderImages(Path("/dev/null/blobs"))
         """Tests that store blobs replace it."""
@@ -118,6 +120,9 @@ class FakeNode:
         raise FailedPrecondition("cannot read the cluster's backup: this node has no restic")
 
     plan_recovery = recover
+
+    async def stored_backups(self, target: str, name: str) -> Sequence[BackupSnapshot]:
+        return await read_snapshots(self.cluster.store, target, name, self.restic_cache)
 
     async def leave(self, force: bool) -> list[str]:
         if self.local.state == "inactive":

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from aiohttp import web
 
-from core.errors import NotFound
+from core.errors import InvalidArgument, NotFound
 from core.model import LocalState, Node, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
 from manager.control.validation import validate_service_spec
@@ -22,10 +22,10 @@ from manager.storage.volumes.findings import of_tasks
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.audit import note
-from pyswarm.daemon.http.request import control, filters, flag
+from pyswarm.daemon.http.request import control, filters, flag, node_of
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.service import read_service_spec
-from pyswarm.daemon.wire.volumes import read_command, show_unbound, show_volume
+from pyswarm.daemon.wire.volumes import read_command, show_snapshot, show_unbound, show_volume
 
 
 async def list_volumes(request: web.Request) -> web.StreamResponse:
@@ -51,6 +51,20 @@ async def inspect(request: web.Request) -> web.Response:
     `Snapshots` and `Problems`, and possibly the state of a `Transfer`, a `Backup` and a `Standby` copy.
     """
     return await _respond_volume(request, request.match_info["ref"])
+
+
+async def stored_backups(request: web.Request) -> web.Response:
+    """Return all snapshots that the backup target `target` has of volumes with this name, oldest first.
+
+    The volume need not exist. The manager reads the repository, so it needs restic.
+    """
+    name, target = request.match_info["ref"], request.query.get("target", "")
+    if not target:
+        raise InvalidArgument("name a backup target with the parameter `target`")
+    view, _ = await control(request).read_state()
+    volume = view.named(Volume, name) or view.get(Volume, name) or Volume(spec=VolumeSpec(name))
+    snapshots = await node_of(request).stored_backups(target, volume.spec.name)
+    return json_response([show_snapshot(volume, snapshot) for snapshot in snapshots])
 
 
 async def command(request: web.Request) -> web.Response:

@@ -151,6 +151,47 @@ def test_restore_is_refused_if_the_partners_snapshot_has_expired(cluster):
         cluster.command(VolumeAction.RESTORE, snapshot="dddd0")
 
 
+@pytest.mark.parametrize("has_listed_snapshot", [False, True])
+def test_partner_that_only_the_node_finds_is_restored_before_the_task_restarts(cluster, has_listed_snapshot):
+    snapshot = "dddd0" if has_listed_snapshot else "eeee"
+    cluster.write(lambda tx: tx.update(replace(cluster.volume("wal"), snapshots=())))
+    task = cluster.only_task(cluster.db)
+    cluster.command(VolumeAction.RESTORE, snapshot=snapshot)
+    cluster.change_leader()
+    cluster.respond(Job.RESTORE, is_done=True, partner_snapshots={"wal": "ffff"})
+    cluster.follow()
+    assert cluster.restores() == {"data": snapshot, "wal": "ffff"}
+    assert cluster.only_task(cluster.db).id == task.id
+    cluster.respond(Job.RESTORE, "wal")
+    cluster.follow()
+    assert [claim.generation for claim in cluster.only_task(cluster.db).volumes] == [2, 2]
+
+
+@pytest.mark.parametrize("fields", [{"alone": True}, {"new_name": "trial"}])
+def test_reported_partner_does_not_join_a_restore_of_one_volume(cluster, fields):
+    cluster.command(VolumeAction.RESTORE, snapshot="eeee", **fields)
+    cluster.respond(Job.RESTORE, partner_snapshots={"wal": "ffff"})
+    assert len(cluster.restores()) == 1
+
+
+def test_restore_fails_if_a_reported_partner_is_busy(cluster):
+    cluster.command(VolumeAction.RESTORE, "wal", alone=True)
+    cluster.command(VolumeAction.RESTORE, snapshot="eeee")
+    cluster.respond(Job.RESTORE, "data", partner_snapshots={"wal": "ffff"})
+    assert "volume wal is being restored" in cluster.volume().transfer.error
+
+
+def test_removed_partner_joins_although_the_stack_is_deployed_during_the_restore():
+    cluster = VolumeCluster()
+    cluster.add_target()
+    cluster.command(VolumeAction.RESTORE, target="offsite", node="b")
+    service = cluster.deploy(using(mount(), mount("wal")))
+    cluster.respond(Job.RESTORE, is_done=True, partner_snapshots={"wal": "ffff"})
+    cluster.respond(Job.RESTORE, "wal")
+    cluster.follow()
+    assert (cluster.only_task(service).node_id, cluster.volume("wal").transfer.snapshot) == ("b", "ffff")
+
+
 @pytest.mark.parametrize("is_reused", [False, True])
 def test_partner_of_a_removed_service_is_restored_unless_another_service_has_it(cluster, is_reused):
     cluster.remove_service(cluster.db.id)
@@ -231,3 +272,7 @@ def test_restore_keeps_the_teams_policy_for_the_users_of_a_partner(cluster):
     policy.check_volume_command(cluster.store, replace(command, alone=True))
     with pytest.raises(PermissionDenied, match="first correct or remove shop_tool"):
         policy.check_volume_command(cluster.store, command)
+    cluster.command(VolumeAction.RESTORE, "shop_data", snapshot="eeee")
+    cluster.respond(Job.RESTORE, partner_snapshots={"wal": "ffff", "shop_wal": "ffff"})
+    assert "first correct or remove shop_tool" in cluster.volume("shop_data").transfer.error
+    assert cluster.volume("wal").transfer is None

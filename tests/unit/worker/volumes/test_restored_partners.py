@@ -33,5 +33,6 @@ async def test_partners_are_reported_and_an_unreadable_one_does_not_fail_the_res
     storage.complete_folder.return_value = None
     storage.work_folder.return_value = tmp_path
     job = VolumeJob(repository="/nas/data", snapshot="aaaa")
-    status = await backups.Backups(storage, None, None, tmp_path).restore(job, lambda status: None)
-    assert status.partner_snapshots == {"wal": "bbbb", "broken": ""}
+    reports = []
+    status = await backups.Backups(storage, None, None, tmp_path).restore(job, reports.append)
+    assert status.partner_snapshots == reports[0].partner_snapshots == {"wal": "bbbb", "broken": ""}

@@ -9,8 +9,22 @@ from dataclasses import dataclass, field
 from core.model.meta import Meta
 
 
-def volume_id_in(tag: str) -> str:
-    """Return the id of the volume that has this `Volume.data_tag`."""
+def owner_name(object_id: str, restored_at: int) -> str:
+    """Return the name under which a volume or a cluster stores its snapshots.
+
+    A restored cluster has the ids of the original, which may still run. So the name includes the time of the restore.
+    """
+    return f"{object_id}.{restored_at}" if restored_at else object_id
+
+
+def parse_owner(name: str) -> tuple[str, int]:
+    """Return the arguments of `owner_name`."""
+    object_id, _, restored_at = name.partition(".")
+    return object_id, int(restored_at) if restored_at.isdecimal() else 0
+
+
+def owner_in(tag: str) -> str:
+    """Return the `owner_name` in a `Volume.data_tag`."""
     return tag.rpartition("-")[0]
 
 
@@ -28,8 +42,12 @@ class BackupSnapshot:
     """Whether a user or a release has requested the backup."""
 
     @property
-    def volume_id(self) -> str:
-        return volume_id_in(self.tag)
+    def owner(self) -> str:
+        return owner_in(self.tag)
+
+    @property
+    def first_generation(self) -> str:
+        return self.tag.rpartition("-")[2]
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.levels import LEVEL
+from core.model.backups import owner_name
 from core.model.meta import Meta
 from core.model.spec import ClusterSpec, NodeSpec
 
@@ -51,3 +52,10 @@ class Cluster:
     """0 for the default port."""
     former_nodes: tuple[NodeSpec, ...] = ()
     """After a restore: the labels of the nodes that have not joined again, each with the hostname as `name`."""
+    restored_at: int = 0
+    """When (ns) the cluster was last created from a backup; 0 if never."""
+
+    @property
+    def backup_tag(self) -> str:
+        """The tag of the cluster's own backups."""
+        return owner_name(self.id, self.restored_at)

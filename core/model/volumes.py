@@ -6,8 +6,9 @@ Times are nanoseconds since the epoch; 0 means none. Sizes are bytes. docs/refer
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
+from itertools import zip_longest
 
-from core.model.backups import BackupCheck, BackupSnapshot, VolumeRuns
+from core.model.backups import BackupCheck, BackupSnapshot, VolumeRuns, owner_name, parse_owner
 from core.model.meta import Meta
 
 STANDBY = "standby"
@@ -157,6 +158,8 @@ class Volume:
     """Whether a user has removed the volume. The object is deleted when `removals` are done."""
     awaits_restore: bool = False
     """Whether the leader must restore the newest backup, because the cluster was recovered without its nodes."""
+    cluster_restores: tuple[int, ...] = ()
+    """The values that `Cluster.restored_at` has got since the volume's creation, oldest first."""
 
     @property
     def labels(self) -> Mapping[str, str]:
@@ -166,12 +169,30 @@ class Volume:
     @property
     def data_tag(self) -> str:
         """Identifies the present data in backups, so that backups after an empty start do not displace earlier ones."""
-        return f"{self.id}-{self.first_generation}"
+        return self.data_tags[-1]
+
+    @property
+    def data_tags(self) -> list[str]:
+        """The tags of the present data: the original one, and one for each of `cluster_restores`."""
+        return [f"{owner_name(self.id, at)}-{self.first_generation}" for at in (0, *self.cluster_restores)]
+
+    def owns(self, snapshot: BackupSnapshot) -> bool:
+        """Return whether this volume has made the snapshot, here or before its cluster was restored."""
+        volume_id, restored_at = parse_owner(snapshot.owner)
+        ends = dict(zip_longest((0, *self.cluster_restores), self.cluster_restores))
+        if not self.id or volume_id != self.id or restored_at not in ends:
+            return False
+        end = ends[restored_at]
+        return end is None or snapshot.at <= end
+
+    def has_data_of(self, snapshot: BackupSnapshot) -> bool:
+        """Return whether the snapshot is an own one from after the last empty start or adoption."""
+        return self.owns(snapshot) and snapshot.tag in self.data_tags
 
     @property
     def own_snapshots(self) -> list[BackupSnapshot]:
         """The snapshots without those of volumes that only have the same name, such as in another cluster."""
-        return [item for item in self.snapshots if item.volume_id == self.id]
+        return [item for item in self.snapshots if self.owns(item)]
 
     @property
     def newest_snapshot(self) -> BackupSnapshot:

@@ -42,9 +42,9 @@ class Retention:
         return [item for item in tagged if item not in kept]
 
 
-def listed(snapshots: Snapshots, volume_id: str) -> tuple[BackupSnapshot, ...]:
+def listed(snapshots: Snapshots, owner: str) -> tuple[BackupSnapshot, ...]:
     """Return at most MAX_SNAPSHOTS, chosen so that frequent backups hide neither earlier days nor manual backups."""
-    own = [item for item in snapshots if item.volume_id == volume_id]
+    own = [item for item in snapshots if item.owner == owner]
     share = MAX_SNAPSHOTS // 4
     manual = [item for item in own if item.is_manual]
     chosen = {*own[-share:], *manual[-share:], *_first_of_periods(own, "daily", share)}

@@ -19,6 +19,15 @@ _INTERVAL = 1.0
 log = logger("manager.levels")
 
 
+def raise_level(tx: Transaction, level: int) -> None:
+    """Give the cluster this level, and the objects that come with it."""
+    assert tx.cluster is not None
+    present = level_of(tx)
+    tx.update(replace(tx.cluster, level=level))
+    if present < LEVEL_NETWORKS <= level:
+        create_ingress_network(tx, new_id())
+
+
 class LevelKeeper:
     """Runs only on the leader.
 
@@ -45,10 +54,8 @@ class LevelKeeper:
 
     def _raise(self, tx: Transaction) -> None:
         """Raise the cluster's level to the highest level that all managers support."""
-        level, present = min(LEVEL, self._raft.levels.lowest), level_of(tx)
-        if tx.cluster is not None and level > present:
+        level = min(LEVEL, self._raft.levels.lowest)
+        if level > level_of(tx):
             self._raft.levels.required = level  # from now on, no manager with a lower level can join
-            tx.update(replace(tx.cluster, level=level))
-            if present < LEVEL_NETWORKS <= level:
-                create_ingress_network(tx, new_id())
+            raise_level(tx, level)
             log.info("all managers support a higher feature level; raising the cluster's level", feature_level=level)

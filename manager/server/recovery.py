@@ -13,7 +13,7 @@ from typing import BinaryIO
 from core.codec import encode
 from core.errors import FailedPrecondition
 from core.ids import new_id
-from core.levels import LEVEL_0_4
+from core.levels import LEVEL
 from core.model import (
     Availability,
     BackupSnapshot,
@@ -47,10 +47,10 @@ from manager.control.secrets_and_configs import add_version
 from manager.control.superseding import set_expiry
 from manager.queries.nodes import hostname_of
 from manager.queries.releases import newest_release
+from manager.server.levels import raise_level
 from manager.state.backup import BlobData, read_copy
 from manager.state.log_keys import with_log_key
 from manager.state.store import Change, Store, Transaction, View, encode_entry
-from manager.state.store.level import level_of
 from manager.storage import targets
 from manager.storage.volumes.recovery import awaiting_restore
 from manager.workloads.cron_runs import restored
@@ -142,9 +142,13 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
 
     Refuse the old nodes, so that no node belongs to two clusters. The join tokens in the backup may have leaked, so
     replace them. Drop users' tokens, which may have been revoked since. `first` becomes the holder of the images whose
-    digests are all in `blobs`.
+    digests are all in `blobs`. New backups get other tags than those of the original cluster, which may still run.
     """
+    raise_level(tx, LEVEL)  # at once, because a write at a lower level would drop the time of the restore
     cluster = rotate_tokens(_cluster(tx), worker=True, manager=True)
+    cluster = replace(cluster, restored_at=now, former_nodes=_labels_of_nodes(tx))
+    for volume in tx.all(Volume):
+        tx.change(volume, cluster_restores=(*volume.cluster_restores, now))
     one_shots = one_shots_in(tx)
     for task in list(tx.tasks()):
         tx.delete(Task, task.id)
@@ -154,8 +158,6 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     for release in tx.all(Release):  # the stack may have been deployed again since the backup
         if (expiry := release.expiry) is not None and release == newest_release(tx, release.stack):
             set_expiry(tx, release.stack, replace(expiry, at=now + expiry.ttl))
-    if level_of(tx) >= LEVEL_0_4:
-        cluster = replace(cluster, former_nodes=_labels_of_nodes(tx))
     for node in list(tx.nodes()):
         cluster = with_removed_node(cluster, node, now)
         tx.delete(Node, node.id)

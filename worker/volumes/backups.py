@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from core.model import BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.model.backups import owner_in
 from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings import volumes
 from core.settings.retention import Retention, listed
@@ -128,7 +129,7 @@ class Backups:
             raise VolumeError(
                 "the new snapshot was deleted at once, because others have later times: check the nodes' clocks"
             )
-        newest = listed(snapshots, job.volume_id)
+        newest = listed(snapshots, owner_in(job.tag))
         return VolumeJobStatus(error=error, copied=size, total=size, data_at=at, snapshots=newest)
 
     def _repository(self, job: VolumeJob) -> Repository:

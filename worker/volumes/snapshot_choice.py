@@ -6,7 +6,7 @@ from itertools import takewhile
 
 from core.clock import SECOND
 from core.model import BackupSnapshot, VolumeJob
-from core.model.backups import volume_id_in
+from core.model.backups import owner_in, parse_owner
 from core.model.volumes import LATEST
 from core.settings.retention import Snapshots
 from worker.volumes.interfaces import VolumeError
@@ -34,8 +34,8 @@ def matching_partner(newest: BackupSnapshot, snapshots: Snapshots, name: str, of
 
     They differ if the node was lost after it had stored only a part of a backup's volumes.
     """
-    ends = {item.volume_id: item.at for item in of_partner}.values()
-    own = [item for item in snapshots if item.volume_id == newest.volume_id and item.at <= newest.at]
+    ends = {item.owner: item.at for item in of_partner}.values()
+    own = [item for item in snapshots if item.owner == newest.owner and item.at <= newest.at]
     together = takewhile(lambda item: name in item.partners, reversed(own))
     return next((item for item in together if item.at in ends), newest)
 
@@ -52,6 +52,16 @@ def without_partial_backups(by_volume: Mapping[str, Snapshots]) -> dict[str, Sna
     return found
 
 
+def are_of_one_cluster(snapshots: Snapshots) -> bool:
+    """Return whether there are backups of a cluster, and all are of the newest one or from before its restore."""
+    if not snapshots:
+        return False
+    tag = snapshots[-1].tag
+    cluster_id, restored_at = parse_owner(tag)
+    others = (item for item in snapshots if item.tag != tag)
+    return all(parse_owner(item.tag)[0] == cluster_id and item.at <= restored_at for item in others)
+
+
 def _with_id(snapshots: Snapshots, wanted: str) -> BackupSnapshot:
     found = [snapshot for snapshot in snapshots if snapshot.id.startswith(wanted.lower()[:8])]
     if len(found) != 1:
@@ -62,10 +72,10 @@ def _with_id(snapshots: Snapshots, wanted: str) -> BackupSnapshot:
 
 def _newest(snapshots: Snapshots, job: VolumeJob) -> BackupSnapshot:
     """Return the volume's newest snapshot. A job without a tag also accepts those of a single other volume."""
-    newest = {snapshot.volume_id: snapshot for snapshot in snapshots}
-    own_id = volume_id_in(job.tag) if job.tag else job.volume_id
-    if own_id in newest:
-        return newest[own_id]
+    newest = {snapshot.owner: snapshot for snapshot in snapshots}
+    owner = owner_in(job.tag) if job.tag else job.volume_id
+    if owner in newest:
+        return newest[owner]
     if len(newest) == 1 and not job.tag:
         return snapshots[-1]
     choices = sorted(newest.values(), key=lambda snapshot: snapshot.at)[-_MOST_CHOICES:]

@@ -338,13 +338,17 @@ def _snapshot(view: View, source: Volume | None, command: VolumeCommand) -> tupl
         raise FailedPrecondition(reason)
     if snapshot != LATEST and not _SNAPSHOT_ID.fullmatch(snapshot):
         raise InvalidArgument(f"invalid snapshot {command.snapshot!r}: see `pyswarm volume backups {name}` for the ids")
-    tags = {item.tag for item in source.own_snapshots} if source is not None else set()
-    if not command.snapshot and source is not None and source.left is not None and len(tags) > 1:
+    if not command.snapshot and source is not None and source.left is not None and _has_backups_of_other_data(source):
         raise FailedPrecondition(
             f"volume {name} has started without its data, and the newest backups lack that data too. Choose one from "
             f"`pyswarm volume backups {name}`, and add --from ID"
         )
     return snapshot, target
+
+
+def _has_backups_of_other_data(volume: Volume) -> bool:
+    """Return whether an empty start or an adoption lies between the volume's own snapshots."""
+    return len({item.first_generation for item in volume.own_snapshots}) > 1
 
 
 _ACTIONS: Mapping[VolumeAction, Callable[[Transaction, _Request], None]] = {

@@ -169,7 +169,10 @@ def _from_own_backups(view: View, job: VolumeJob, transfer: VolumeTransfer) -> V
 
 
 def _own_tag(volume: Volume) -> str:
-    return volume.newest_snapshot.tag if volume.snapshots else volume.data_tag
+    if volume.snapshots:
+        return volume.newest_snapshot.tag
+    # The original of a restored cluster may have made its first backup after the cluster's.
+    return volume.data_tags[-2] if volume.cluster_restores else volume.data_tag
 
 
 def _images(view: View, volume: Volume) -> tuple[VolumeImage, ...]:

@@ -111,7 +111,7 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
 def _of_shared_repository(volume: Volume, now: int) -> Iterator[str]:
     """Report recent snapshots of another cluster. Those from before the volume's creation may be of a removed one."""
     since = max(volume.meta.created_at, now - _OTHER_CLUSTER_SHOWN)
-    if any(item.volume_id not in ("", volume.id) and item.at > since for item in volume.snapshots):
+    if any(item.owner and not volume.owns(item) and item.at > since for item in volume.snapshots):
         yield (
             f"another cluster also backs up a volume {volume.spec.name} to {volume.backup.place}, and can read this "
             "one's backups. Give each cluster its own URL; this warning ends two days later"
@@ -158,7 +158,7 @@ def _on_left(view: View, volume: Volume) -> str:
     ways = f"To return to it, run `{command}` when {left.hostname} is ready"
     if advice.standby_copies(view, name):
         ways += f", or promote its standby copy with `pyswarm volume restore {name} --from standby`"
-    elif any(snapshot.tag != volume.data_tag for snapshot in volume.own_snapshots):
+    elif not all(map(volume.has_data_of, volume.own_snapshots)):
         ways += f", or restore one of `pyswarm volume backups {name}`"
     return f"{start}. The data is on {left.hostname}, which {why}. {ways}. {keep}"
 

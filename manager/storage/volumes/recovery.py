@@ -27,8 +27,9 @@ def awaiting_restore(volume: Volume, snapshots: Sequence[BackupSnapshot], now: i
     `snapshots` are its own in its repository, if that could be read. A node may have any later generation than the
     backup knows, also from an earlier recovery, and would take it for the restored data. So the time gives the next.
     """
-    known = listed(snapshots or volume.own_snapshots, volume.id)
-    data_at = max((item.at for item in known if item.tag == volume.data_tag), default=0)
+    own = snapshots or volume.own_snapshots
+    known = listed(own, own[-1].owner) if own else ()
+    data_at = max((item.at for item in known if item.tag in volume.data_tags), default=0)
     return replace(
         homes.next_generation(volume, None, has_data=True),
         generation=max(volume.generation + 1, now // SECOND),

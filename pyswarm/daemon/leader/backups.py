@@ -105,7 +105,7 @@ class TargetRuns:
         assert self._store.cluster is not None
         present = self._store.get(BackupTarget, target.id) or target
         keep = {} if present.check.run_id else plan.keep
-        return Retention(self._store.cluster.id, keep, parse_min_keep(present.spec.min_keep))
+        return Retention(self._store.cluster.backup_tag, keep, parse_min_keep(present.spec.min_keep))
 
     async def _link_blobs(self, folder: Path) -> str:
         """Put the blobs of all images into `folder`. Return an error if one is missing that only users can replace."""

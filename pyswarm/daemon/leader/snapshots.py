@@ -37,7 +37,7 @@ def new_blob_folder(folder: Path) -> Path:
 async def write(
     repository: Repository, store: Store, managers: Sequence[str], folder: Path, run: Path, at: int, is_manual: bool
 ) -> None:
-    """Store a snapshot with the cluster's id as its tag. `run` is in memory. Raises VolumeError and OSError."""
+    """Store a snapshot with the cluster's `backup_tag`. `run` is in memory. Raises VolumeError and OSError."""
     assert store.cluster is not None
     top, key, passphrase = folder / _TOP, run / _KEY, secrets.token_hex(32)
     size = await asyncio.to_thread(_write_files, top, write_copy(store, passphrase), managers)
@@ -45,7 +45,7 @@ async def write(
         replace_private_file(key, passphrase.encode())
         # The blobs are new hard links each time, and restic would read them again for that.
         await repository.back_up(
-            top, store.cluster.id, at, size, is_manual=is_manual, more=("--ignore-inode", str(key))
+            top, store.cluster.backup_tag, at, size, is_manual=is_manual, more=("--ignore-inode", str(key))
         )
     finally:
         key.unlink(missing_ok=True)

@@ -8,6 +8,7 @@ from functools import partial
 from core.clock import WallClock
 from core.errors import FailedPrecondition, OldClusterAnswers, PyswarmError
 from core.model import BackupSnapshot, BackupTarget, Volume
+from core.model.backups import parse_owner
 from manager.server import recovery
 from manager.state.store import View
 from manager.storage import targets
@@ -26,7 +27,7 @@ from worker.volumes import local_copy, trees
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
-from worker.volumes.snapshot_choice import without_partial_backups
+from worker.volumes.snapshot_choice import are_of_one_cluster, without_partial_backups
 
 _CONTACT_SECONDS = 5.0
 _READS_AT_ONCE = 4
@@ -103,9 +104,9 @@ async def _open(state: StateDir, request: RecoveryRequest) -> Repository:
 async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repository) -> RecoveryPlan:
     found = await repository.snapshots()
     chosen = [item for item in found if item.id.startswith(request.snapshot.lower()[:8])]
-    is_clear = len(chosen) == 1 if request.snapshot else len({item.tag for item in chosen}) == 1
+    is_clear = len(chosen) == 1 if request.snapshot else are_of_one_cluster(found)
     if not is_clear:
-        listed = (f"\n  {item.id}  {time_of(item.at)}  cluster {item.tag[:12]}" for item in _newest_of_each(found))
+        listed = (f"\n  {item.id}  {time_of(item.at)}  {_cluster_of(item)}" for item in _newest_of_each(found))
         problem = (
             f"no single snapshot {request.snapshot} (a running cluster deletes old ones)"
             if request.snapshot or not found
@@ -129,6 +130,12 @@ async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repo
     return RecoveryPlan(chosen[-1], contents.store, backups, answering)
 
 
+def _cluster_of(snapshot: BackupSnapshot) -> str:
+    cluster_id, restored_at = parse_owner(snapshot.tag)
+    origin = f", restored from a backup at {time_of(restored_at)}" if restored_at else ""
+    return f"cluster {cluster_id[:12]}{origin}"
+
+
 def _newest_of_each(found: list[BackupSnapshot]) -> list[BackupSnapshot]:
     """Return the last ten snapshots, and the newest of each other cluster."""
     return sorted({*found[-10:], *{item.tag: item for item in found}.values()}, key=lambda item: item.at)
@@ -150,7 +157,7 @@ async def _backups_of(state: StateDir, request: RecoveryRequest, view: View, vol
         repository = Repository(url, credentials, state.restic_cache)
         await repository.open()
         found = await repository.snapshots()
-        own_snapshots = [item for item in found if item.volume_id == volume.id]
+        own_snapshots = [item for item in found if volume.owns(item)]
         if found and not own_snapshots:
             return VolumeBackup(volume, error="its repository only has backups of other volumes with this name")
         return VolumeBackup(volume, own_snapshots)

@@ -119,8 +119,8 @@ def show_snapshot(volume: Volume, snapshot: BackupSnapshot) -> api.Snapshot:
         "ID": snapshot.id,
         **omit_zero(At=optional_time(snapshot.at)),
         "Size": snapshot.size,
-        "Current": snapshot.tag == volume.data_tag,
-        **omit_zero(Manual=snapshot.is_manual, Foreign=not volume.id or snapshot.volume_id != volume.id),
+        "Current": volume.has_data_of(snapshot),
+        **omit_zero(Manual=snapshot.is_manual, Foreign=not volume.owns(snapshot)),
     }
 
 

@@ -51,7 +51,7 @@ async def test_backups_of_earlier_versions_are_restored_and_expire(release, home
         assert (data / "rows").read_text() == f"{own_id} {mode}"
         assert (data.stat().st_uid, data.stat().st_gid) == (999, 998)
     result = await home.back_up({BACKUP: "target keep=1"})
-    assert [item.volume_id for item in result.snapshots] == ["staging", "staging", own_id]
+    assert [item.owner for item in result.snapshots] == ["staging", "staging", own_id]
 
 
 async def test_two_scheduled_uploads_run_at_once_and_a_manual_one_does_not_wait(home, tmp_path, monkeypatch):

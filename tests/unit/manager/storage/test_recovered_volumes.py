@@ -4,14 +4,17 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import BackupSnapshot, NodeSpec, NodeVolumes, Placement, Role, Service, VolumeAction
+from core.levels import LEVEL, LEVEL_0_4
+from core.model import BackupSnapshot, NodeSpec, NodeVolumes, Placement, Role, Service, Volume, VolumeAction, VolumeJob
 from core.model import VolumeJobKind as Job
+from core.settings.retention import Retention
 from manager.dispatcher.nodes import register
 from manager.server.recovery import recover, with_first_node
 from manager.storage.volumes import problems
 from tests.support.memory.stage import make_node
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.unit.manager.storage.test_volume_copies import back_up
+from worker.volumes.snapshot_choice import choose_snapshot
 
 
 class Lost(VolumeCluster):
@@ -98,3 +101,40 @@ def test_each_recovery_has_a_later_generation_and_knows_the_newest_backup():
         cluster.respond(Job.RESTORE)
     assert later.volume().generation > earlier.volume().generation
     assert [snapshot.id for snapshot in later.volume().snapshots] == ["aaaa", "bbbb"]
+
+
+def test_restored_cluster_and_its_original_neither_expire_nor_restore_each_others_backups(cluster):
+    cluster.set_cluster(level=LEVEL_0_4)
+    original, original_tag = cluster.volume(), cluster.store.cluster.backup_tag
+    cluster.wait(60)
+    cluster.recover("a")
+    assert cluster.store.cluster.backup_tag != original_tag
+    assert cluster.store.cluster.level == LEVEL, "a lower level cannot store the time of the restore"
+    inherited = cluster.volume().snapshots[0]
+    assert {job.tag for _, job in cluster.jobs(Job.RESTORE) if job.name == "data"} == {original.data_tag}
+    cluster.respond(Job.RESTORE)
+    cluster.follow()
+    cluster.command(VolumeAction.BACKUP)
+    (tag,) = (job.tag for _, job in cluster.jobs(Job.BACKUP) if job.name == "data")
+    of_copy = BackupSnapshot("cccc", cluster.now, tag=tag)
+    of_original = BackupSnapshot("dddd", cluster.now + 1, tag=original.data_tag)
+    stored = (inherited, of_copy, of_original)
+    assert Retention(tag, {"last": 1}).expired(stored, cluster.now) == []
+    assert Retention(original.data_tag, {"last": 1}).expired(stored, cluster.now) == [inherited]
+    assert choose_snapshot(stored[:2], VolumeJob(tag=original.data_tag)) == inherited
+
+    cluster.respond(Job.BACKUP, is_done=True, data_at=of_copy.at, snapshots=stored)
+    assert cluster.volume().own_snapshots == [inherited, of_copy]
+    assert cluster.volume().has_data_of(inherited)
+    assert "another cluster also backs up a volume data" in cluster.problems(cluster.db)
+    cluster.command(VolumeAction.RESTORE, alone=True)
+    ((_, job),) = cluster.jobs(Job.RESTORE)
+    assert choose_snapshot(stored, job) == of_copy
+
+
+def test_volume_owns_the_snapshots_of_each_earlier_cluster_up_to_its_restore():
+    volume = Volume("v", cluster_restores=(10, 20))
+    times = {"v-1": 10, "v.10-1": 20, "v.20-1": 30, "v.15-1": 0, "w-1": 0}
+    for tag, last in times.items():
+        owned = [at for at in range(1, 31) if volume.owns(BackupSnapshot(at=at, tag=tag))]
+        assert max(owned, default=0) == last, tag

@@ -5,7 +5,7 @@ import pytest
 from core.model import BackupSnapshot, VolumeJob
 from core.model.volumes import LATEST
 from worker.volumes.interfaces import VolumeError
-from worker.volumes.snapshot_choice import choose_snapshot
+from worker.volumes.snapshot_choice import are_of_one_cluster, choose_snapshot
 
 EARLIER = BackupSnapshot("aaaa1111", 1, tag="production-1")
 OWN = BackupSnapshot("aaaa2222", 2, tag="production-2")
@@ -40,3 +40,18 @@ def test_snapshot_is_chosen(snapshots, job, expected):
 def test_doubtful_choice_is_refused(snapshots, job, message):
     with pytest.raises(VolumeError, match=message):
         choose_snapshot(snapshots, job)
+
+
+@pytest.mark.parametrize(
+    ("tags", "is_clear"),
+    [
+        pytest.param({}, False, id="none"),
+        pytest.param({1: "a", 2: "a"}, True, id="one cluster"),
+        pytest.param({1: "a", 3: "a.2", 5: "a.4"}, True, id="recovered twice"),
+        pytest.param({1: "a", 3: "a", 4: "a.2"}, False, id="the original has continued"),
+        pytest.param({3: "a.2", 4: "a"}, False, id="the original is newer"),
+        pytest.param({1: "b", 3: "a.2"}, False, id="another cluster"),
+    ],
+)
+def test_recovery_needs_a_choice_if_two_clusters_have_run_at_the_same_time(tags, is_clear):
+    assert are_of_one_cluster([BackupSnapshot(at=at, tag=tag) for at, tag in tags.items()]) == is_clear

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from core.clock import SECOND
 from core.model import BackupSnapshot
+from core.settings.volumes import BackupPlan, parse_min_keep
 
 MANUAL_LIFETIME = 7 * 24 * 3600 * SECOND
 """A manual backup stays at least so long (ns)."""
@@ -26,6 +27,12 @@ class Retention:
     """Keeps the last snapshot of each period, as restic does. If empty, all snapshots stay."""
     min_keep: Mapping[str, int] = field(default_factory=dict)
     """Keeps the first snapshot of each period, which no later backup can displace."""
+    interval: int = 0
+    """The time (ns) between the plan's own backups; 0 if no partner can cause further ones."""
+
+    @classmethod
+    def of_volume(cls, tag: str, plan: BackupPlan, min_keep: str) -> "Retention":
+        return cls(tag, plan.keep, parse_min_keep(min_keep), plan.mean_interval)
 
     def expired(self, snapshots: Snapshots, now: int) -> list[BackupSnapshot]:
         """Return the snapshots to delete. The newest one with the tag always stays."""
@@ -34,12 +41,21 @@ class Retention:
         tagged = [item for item in snapshots if item.tag == self.tag]
         scheduled = [item for item in tagged if not item.is_manual]
         kept = {item for item in tagged if item.is_manual and now < item.at + MANUAL_LIFETIME}
+        own_series = self._one_per_interval(scheduled)
         for period, count in self.keep.items():
             kept.update(_last_of_periods(tagged, period, count))
             kept.update(_last_of_periods(scheduled, period, count))  # manual backups must not displace these
+            kept.update(_last_of_periods(own_series, period, count))  # nor must a partner's more frequent ones
         for period, count in self.min_keep.items():
             kept.update(_first_of_periods(tagged, period, count))
         return [item for item in tagged if item not in kept]
+
+    def _one_per_interval(self, snapshots: Snapshots) -> Snapshots:
+        """Return about as many snapshots as the volume would have without its partners' schedules."""
+        if not self.interval or not any(item.partners for item in snapshots):
+            return snapshots
+        last_of_intervals = {item.at // self.interval: item for item in snapshots}
+        return list(last_of_intervals.values())
 
 
 def listed(snapshots: Snapshots, owner: str) -> tuple[BackupSnapshot, ...]:

@@ -46,6 +46,7 @@ TEAMS_MIN_KEEP = "7d"
 """The minimum retention of teams' volumes on a backup target that sets none."""
 SHORTEST_INTERVAL = 10 * SECOND
 _DAY = 24 * 3600 * SECOND
+_SAMPLED_INTERVALS = 10
 _OFF = "off"
 _OPTION_START = re.compile(r" (?=[^ =]*=)")
 _DAYS = re.compile(r"([0-9]{1,4})([dw])")
@@ -118,6 +119,13 @@ class BackupPlan:
         from core.settings.cron import schedule_of  # workers and most commands do not need it
 
         return schedule_of(self.cron, self.timezone)
+
+    @property
+    def mean_interval(self) -> int:
+        if (schedule := self.schedule) is None:
+            return self.every
+        times = list(islice(schedule.times_after(0), _SAMPLED_INTERVALS + 1))
+        return (times[-1] - times[0]) // _SAMPLED_INTERVALS
 
 
 @dataclass(frozen=True, slots=True)

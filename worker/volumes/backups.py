@@ -300,7 +300,7 @@ def _retention_of(job: VolumeJob) -> Retention:
     plan = volumes.settings_of(job.labels).backup
     if plan is None or job.keeps_all:
         return Retention(job.tag)
-    return Retention(job.tag, plan.keep, volumes.parse_min_keep(job.min_keep))
+    return Retention.of_volume(job.tag, plan, job.min_keep)
 
 
 def _has_command(container: RunningContainer, name: str) -> bool:

@@ -1,11 +1,9 @@
 """Finds a volume's minimum retention, and predicts what its backups will delete."""
 
-from itertools import islice
-
 from core.clock import SECOND
 from core.model import BackupSnapshot, BackupTarget, Volume
 from core.settings.retention import Retention
-from core.settings.volumes import TEAMS_MIN_KEEP, BackupPlan, parse_min_keep, settings_of
+from core.settings.volumes import TEAMS_MIN_KEEP, BackupPlan, settings_of
 from core.units import format_duration
 from manager.queries.teams import team_of
 from manager.state.store import View
@@ -14,7 +12,6 @@ from manager.storage.volumes.runs import due_time
 _HOUR = 3600 * SECOND
 _DAY = 24 * _HOUR
 _PERIODS = {"last": 0, "hourly": _HOUR, "daily": _DAY, "weekly": 7 * _DAY, "monthly": 30 * _DAY, "yearly": 365 * _DAY}
-_SAMPLED_INTERVALS = 10
 
 
 def min_keep_of(view: View, target_name: str, volume_name: str) -> str:
@@ -37,25 +34,18 @@ def newly_expired(view: View, volume: Volume, plan: BackupPlan, min_keep: str) -
     snapshots = [*volume.own_snapshots, BackupSnapshot(at=due, tag=volume.data_tag)]
     present_plan = settings_of(volume.labels).backup or BackupPlan(plan.target)
     present_minimum = min_keep_of(view, plan.target, volume.spec.name)
-    present = Retention(volume.data_tag, present_plan.keep, parse_min_keep(present_minimum))
-    proposed = Retention(volume.data_tag, plan.keep, parse_min_keep(min_keep))
+    present = Retention.of_volume(volume.data_tag, present_plan, present_minimum)
+    proposed = Retention.of_volume(volume.data_tag, plan, min_keep)
     expired_anyway = set(present.expired(snapshots, due))
     return [item for item in proposed.expired(snapshots, due) if item not in expired_anyway]
 
 
 def reach_of(plan: BackupPlan) -> int:
     """Return roughly how far back (ns) the snapshots go that the plan keeps. It must have a `keep`."""
-    interval = _mean_interval(plan)
+    interval = plan.mean_interval
     return max(count * max(_PERIODS[period], interval) for period, count in plan.keep.items())
 
 
 def reach_in_words(plan: BackupPlan) -> str:
     reach = reach_of(plan)
     return f"{reach // _DAY} days" if reach >= 2 * _DAY else format_duration(reach)
-
-
-def _mean_interval(plan: BackupPlan) -> int:
-    if (schedule := plan.schedule) is None:
-        return plan.every
-    times = list(islice(schedule.times_after(0), _SAMPLED_INTERVALS + 1))
-    return (times[-1] - times[0]) // _SAMPLED_INTERVALS

@@ -1,11 +1,9 @@
 """Finds the volumes that are copied in one pause and restored together, such as a database's data and its log.
 
-Partners have one run id, and their copies have one time. Backups with different schedules stay apart, because `keep`
-counts snapshots: more frequent backups would delete a volume's history.
+Whenever one partner is due, all are copied. They have one run id, and their copies have one time.
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 
 from core.errors import FailedPrecondition
 from core.levels import LEVEL_0_5
@@ -28,7 +26,7 @@ def backup_terms(settings: Settings) -> object:
     plan = settings.backup
     if plan is None or settings.backup_mode is BackupMode.LIVE:
         return None
-    return replace(plan, target=plan.target.lower(), keep={}), settings.backup_mode
+    return plan.target.lower(), settings.backup_mode
 
 
 def standby_terms(settings: Settings) -> object:

@@ -283,7 +283,7 @@ def _on_separate_copies(view: View, service: Service) -> Iterator[str]:
         if not mounted.is_read_only
     }
     kinds = (
-        ("backups", partners.backup_terms, "backup target, schedule and mode"),
+        ("backups", partners.backup_terms, "backup target and mode"),
         ("standby copies", partners.standby_terms, "standby node"),
     )
     for copies, terms, wanted in kinds:

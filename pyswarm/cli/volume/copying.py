@@ -90,7 +90,7 @@ def backup(client: Client, name: str, detach: bool) -> None:
         print_text(f"Its containers were paused for {pause}.")
     print_warnings(
         f"its tasks also use {other}, which is backed up at other moments. One pause for both needs the same backup "
-        "target, schedule and mode, and pyswarm 0.5 on their node and on all managers"
+        "target and mode, and pyswarm 0.5 on their node and on all managers"
         for other in volume["Backup"].get("Apart", ())
     )
     print_problems([volume])

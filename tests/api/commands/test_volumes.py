@@ -439,11 +439,11 @@ async def test_failed_restore_that_nobody_waits_for_is_listed_until_it_is_cancel
 async def test_volumes_of_one_task_are_backed_up_and_restored_with_one_command(pyswarm, nodes):
     await pyswarm("service", "update", "--detach", "--mount-add", "source=wal,target=/wal", "shop_db")
     await add_backups(pyswarm)
-    await pyswarm("volume", "update", "wal", "--backup", "nas every=2h")
+    await pyswarm("volume", "update", "wal", "--backup", "nas every=2h", "--backup-mode", "stop")
     await nodes.follow_orders(3)
     assert "also use wal, which is backed up at other moments" in (await nodes.run("volume backup shop_data")).stderr
 
-    await pyswarm("volume", "update", "wal", "--backup", "nas every=1h")
+    await pyswarm("volume", "update", "wal", "--backup-mode", "pause")
     backup = await nodes.run("volume backup shop_data", pause=40_000_000)
     assert "Snapshot: 4f2a9c1e" in backup.lines
     assert "were paused for 0.04 s, shared with wal." in backup.stdout

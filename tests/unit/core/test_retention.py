@@ -21,7 +21,7 @@ def series(count: int, every: int, start: int = MIDNIGHT, tag: str = TAG, **fiel
 
 def left_after(backups: list[BackupSnapshot], keep: str, min_keep: str = "") -> list[BackupSnapshot]:
     """Return what stays if the retention is applied after each backup."""
-    retention = Retention(TAG, parse_backup(f"nas keep={keep}").keep, parse_min_keep(min_keep))
+    retention = Retention.of_volume(TAG, parse_backup(f"nas keep={keep}"), min_keep)
     stored = []
     for backup in backups:
         stored.append(backup)
@@ -78,3 +78,10 @@ def test_list_has_earlier_days_and_manual_backups_after_many_others():
 def test_minimum_needs_periods(text):
     with pytest.raises(InvalidArgument, match="such as 7d,4w, or off"):
         parse_min_keep(text)
+
+
+@pytest.mark.parametrize("keep", ["7", "7h", "7 cron=30 2 * * *"])
+def test_hourly_backups_of_a_partner_do_not_shorten_a_daily_history(keep):
+    left = left_after(series(10 * 24, HOUR, partners=("wal",)), keep)
+    assert len({item.at // DAY for item in left}) == 7
+    assert len(left) == 7 + 6

@@ -85,7 +85,18 @@ def test_new_partner_waits_for_the_running_backup():
     assert cluster.partners() == TOGETHER
 
 
-@pytest.mark.parametrize("wal", [{"backup": "offsite every=2h"}, {"backup_mode": "stop"}, {"backup_mode": "live"}])
+@pytest.mark.parametrize("plan", ["offsite every=1d", "offsite cron=0 0 1 7 *"])
+def test_backup_that_is_due_also_copies_a_partner_with_another_schedule(plan):
+    cluster = Database({"backup": plan}, backup=HOURLY)
+    for _ in range(3):
+        assert cluster.partners() == TOGETHER
+        cluster.finish_backups()
+        cluster.wait(3590)
+        assert (cluster.partners(), cluster.problems(cluster.db)) == ({}, "")
+        cluster.wait(11)
+
+
+@pytest.mark.parametrize("wal", [{"backup_mode": "stop"}, {"backup_mode": "live"}])
 def test_volumes_with_other_settings_are_backed_up_apart(wal):
     assert Database(wal, backup=HOURLY).partners() == APART
 
@@ -253,8 +264,8 @@ def test_long_pause_is_a_problem_until_the_remedy_is_applied():
     assert "volume data" not in cluster.problems(cluster.db)
 
 
-@pytest.mark.parametrize(("plan", "warns"), [(HOURLY, False), ("off", False), ("offsite every=2h", True)])
-def test_spec_with_different_schedules_gets_a_warning(cluster, plan, warns):
+@pytest.mark.parametrize(("plan", "warns"), [("offsite every=2h", False), ("off", False), ("other", True)])
+def test_spec_with_different_targets_gets_a_warning(cluster, plan, warns):
     warnings = problems.of_spec(cluster.store, using(mount(backup=HOURLY), mount("wal", backup=plan)))
     assert any("data, wal are made at different moments" in text for text in warnings) == warns
 

@@ -181,7 +181,8 @@ class VolumeJob:
     of_volume: str = ""
     """For RESTORE from STANDBY: the volume whose standby copy is used."""
     data_at: int = 0
-    """For CHECK_BACKUP, and RESTORE from LATEST: fail if all snapshots are older than this."""
+    """For CHECK_BACKUP, and RESTORE from LATEST: fail if all snapshots are older than this. For BACKUP: the time of
+    the last backup that has succeeded."""
     keeps_all: bool = False
     """For BACKUP: delete no snapshot, because a check reads the repository."""
     without_lock: bool = False

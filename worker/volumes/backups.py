@@ -25,7 +25,7 @@ from worker.volumes.job_sets import JobSets, Member
 from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
 from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
-from worker.volumes.snapshot_choice import choose_snapshot, matching_partner
+from worker.volumes.snapshot_choice import choose_snapshot, matching_partner, without_partners
 
 _LONGEST_COMMAND_HOURS = 6
 _PROGRESS_SECONDS = 2.0
@@ -84,11 +84,23 @@ class Backups:
             await self._storage.folder(job)
             async with self._limits_of(job).reads:
                 await self._repository(job).open(create=True)  # first, so that no container is paused in vain
+        await self._discard_partial_backups([job for job, _ in members])
         async with AsyncExitStack() as upload_slot:
             async with self._sources(members) as sources:
                 await upload_slot.enter_async_context(self._upload_limit(members[0].job))
                 uploads = await self._upload_all(members, sources)
             return [await self._expire(upload) for upload in uploads]
+
+    async def _discard_partial_backups(self, jobs: Sequence[VolumeJob]) -> None:
+        """Delete what interrupted runs have left. `keep` would count it, and expire a complete backup in its place."""
+        if len(jobs) == 1 or jobs[0].keeps_all:
+            return
+        async with self._limits_of(jobs[0]).reads:
+            by_volume = {job.name: await self._repository(job).snapshots() for job in jobs}
+            for job in jobs:
+                for snapshot in without_partners(job, by_volume):
+                    with suppress(VolumeError):  # a target that forbids deletions must still get backups
+                        await self._repository(job).discard(snapshot.id)
 
     async def _upload_all(self, members: Sequence[Member], sources: Sequence[PointInTimeCopy]) -> list[_Upload]:
         uploads: list[_Upload] = []

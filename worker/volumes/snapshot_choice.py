@@ -52,6 +52,13 @@ def without_partial_backups(by_volume: Mapping[str, Snapshots]) -> dict[str, Sna
     return found
 
 
+def without_partners(job: VolumeJob, by_volume: Mapping[str, Snapshots]) -> list[BackupSnapshot]:
+    """Return the snapshots that failed runs since the last good backup have stored for only a part of the volumes."""
+    times = {name: {item.at for item in snapshots} for name, snapshots in by_volume.items()}
+    later = [item for item in by_volume[job.name] if item.tag == job.tag and 0 < job.data_at < item.at]
+    return [item for item in later if any(item.at not in times[name] for name in item.partners if name in times)]
+
+
 def are_of_one_cluster(snapshots: Snapshots) -> bool:
     """Return whether there are backups of a cluster, and all are of the newest one or from before its restore."""
     if not snapshots:

@@ -92,6 +92,7 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
     job = replace(
         _job(view, volume.backup.run_id, volume, VolumeJobKind.BACKUP),
         tag=volume.data_tag,
+        data_at=volume.backup.data_at,
         is_manual=volume.backup.is_manual,
         partners=volume.backup.partners,
         run_id=volume.backup.run_id,

@@ -2,7 +2,8 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from contextlib import closing
+from dataclasses import dataclass, replace
 
 import aiohttp
 import pytest
@@ -14,6 +15,7 @@ from manager.state.backup import sealed
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.data.pushes import build_of, missing_blobs, push
 from tests.support.servers.api_server import serve
+from tests.support.servers.cutting_relay import CuttingRelay
 from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
@@ -69,6 +71,23 @@ async def test_backup_with_images_restores_their_data(daemons, tmp_path):
     await eventually("the new manager has both images", lambda: new.copies() == [1, 1])
     blobs = V1.blobs | V2.blobs
     assert {digest: new.node.api.images().store.read(digest, len(BASE)) for digest in blobs} == blobs
+
+
+@pytest.mark.parametrize("place", ["start", "middle", "end"])
+async def test_cut_upload_of_a_backup_fails_and_restores_nothing(daemons, tmp_path, place):
+    (old, new), file = daemons, tmp_path / "backup"
+    await old.run("backup", file, "--with-images")
+    size = file.stat().st_size
+    limits = {"start": 2000, "middle": size // 2, "end": size}  # the request's head also counts
+    with closing(CuttingRelay(str(tmp_path / "relay.sock"), str(tmp_path / "new.sock"))) as relay:
+        relayed = replace(new, pyswarm=PyswarmCli(tmp_path / "relay.sock"))
+        with relay.cutting_after(limits[place]):
+            cut = await relayed.restore(file)
+        assert (cut.exit, cut.stdout) == (1, "")
+        assert "lost the connection" in cut.stderr
+        assert new.node.api.status().state == "inactive"
+        assert [path.name for path in new.node.folder.iterdir()] == ["lock"]
+        assert (await relayed.restore(file)).exit == 0
 
 
 async def test_backup_without_images_says_so_and_a_push_repairs_the_restored_cluster(daemons, tmp_path):

@@ -3435,11 +3435,13 @@ class BackupSnapshot(_message.Message):
     TAG_FIELD_NUMBER: _builtins.int
     PARTNERS_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     at: _builtins.int
     size: _builtins.int
     tag: _builtins.str
     is_manual: _builtins.bool
+    release: _builtins.int
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3451,10 +3453,11 @@ class BackupSnapshot(_message.Message):
         tag: _builtins.str = ...,
         partners: _abc.Iterable[_builtins.str] | None = ...,
         is_manual: _builtins.bool = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "is_manual", b"is_manual", "partners", b"partners", "size", b"size", "tag", b"tag"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "is_manual", b"is_manual", "partners", b"partners", "release", b"release", "size", b"size", "tag", b"tag"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3478,6 +3481,7 @@ class VolumeRuns(_message.Message):
     PARTNERS_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3491,6 +3495,7 @@ class VolumeRuns(_message.Message):
     hostname: _builtins.str
     pause: _builtins.int
     is_manual: _builtins.bool
+    release: _builtins.int
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3510,10 +3515,11 @@ class VolumeRuns(_message.Message):
         partners: _abc.Iterable[_builtins.str] | None = ...,
         pause: _builtins.int = ...,
         is_manual: _builtins.bool = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3953,6 +3959,7 @@ class VolumeJob(_message.Message):
     RUN_ID_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
     MIN_KEEP_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     kind: _builtins.int
     volume_id: _builtins.str
@@ -3973,6 +3980,7 @@ class VolumeJob(_message.Message):
     run_id: _builtins.str
     is_manual: _builtins.bool
     min_keep: _builtins.str
+    release: _builtins.int
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
     @_builtins.property
@@ -4005,10 +4013,11 @@ class VolumeJob(_message.Message):
         run_id: _builtins.str = ...,
         is_manual: _builtins.bool = ...,
         min_keep: _builtins.str = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "is_manual", b"is_manual", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "min_keep", b"min_keep", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "is_manual", b"is_manual", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "min_keep", b"min_keep", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "release", b"release", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -40,6 +40,8 @@ class BackupSnapshot:
     """The names of the other volumes that were copied in the same pause. Their snapshots have the same time."""
     is_manual: bool = False
     """Whether a user or a release has requested the backup."""
+    release: int = 0
+    """The number of the release that has requested the backup before its migration; 0 for other backups."""
 
     @property
     def owner(self) -> str:
@@ -81,6 +83,8 @@ class VolumeRuns:
     """The names of the other volumes of the latest run. All are copied in one pause."""
     pause: int = 0
     """How long (ns) the latest finished run has paused or stopped the containers."""
+    release: int = 0
+    """For the latest backup: see `BackupSnapshot.release`."""
 
 
 @dataclass(frozen=True, slots=True)

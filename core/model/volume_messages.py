@@ -195,6 +195,8 @@ class VolumeJob:
     """For backups and standby copies: the names of the other volumes that are copied in the same pause."""
     run_id: str = ""
     """The same for the jobs of all `partners`."""
+    release: int = 0
+    """For BACKUP: see `BackupSnapshot.release`."""
 
 
 @dataclass(frozen=True, slots=True)

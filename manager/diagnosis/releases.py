@@ -84,9 +84,10 @@ def _outcome(view: View, release: Release, now: int) -> tuple[Severity, str] | N
     needs_attention = cause.code != Cause.CANCELLED and now - ended_at < ROLLBACK_WARNING
     ending = f"{name} {'was reverted' if release.state == State.REVERTED else 'has failed'}"
     message = ": ".join(filter(None, (ending, cause.service, cause.message)))
-    if commands := restore_commands(release):
-        message += f"; `{' && '.join(commands)}` restores the data from before it"
     if first := first_failed_attempt(view, release):
-        earlier = " && ".join(restore_commands(first))
-        message += f"; `{earlier}` restores the data from before release {first.number}, which did not succeed either"
+        command = " && ".join(restore_commands(first))
+        message += f"; `{command}` restores the data from before release {first.number}, which did not succeed either"
+        message += ", and may have damaged the data in later backups"
+    elif commands := restore_commands(release):
+        message += f"; `{' && '.join(commands)}` restores the data from before it"
     return Severity.WARNING if needs_attention else Severity.NOTE, message

@@ -128,6 +128,7 @@ class Backups:
             is_live=volumes.settings_of(job.labels).backup_mode is BackupMode.LIVE,
             is_manual=job.is_manual,
             partners=job.partners,
+            release=job.release,
         )
         return _Upload(job, await repository.making_room(_retention_of(job), upload), source.at, size)
 

@@ -119,6 +119,7 @@ class Repository:
         is_live: bool = False,
         is_manual: bool = False,
         partners: Sequence[str] = (),
+        release: int = 0,
         more: Sequence[str] = (),
     ) -> str:
         """Store a snapshot with the time `at` (ns), and return its id. `folder` becomes a top-level entry.
@@ -129,6 +130,8 @@ class Repository:
         moment = f"{output.EPOCH + timedelta(microseconds=at // 1000):%Y-%m-%d %H:%M:%S.%f}"
         tags = [f"--tag={tag}", f"--tag={output.SIZE_TAG}{size}"]
         tags += [f"--tag={output.PARTNER_TAG}{name}" for name in partners]
+        if release:
+            tags.append(f"--tag={output.RELEASE_TAG}{release}")
         if is_manual:
             tags.append(f"--tag={output.MANUAL_TAG}")  # last, because earlier versions read the first tag
         arguments = ("backup", "--cleanup-cache", f"--time={moment}", *tags, *more, "--", folder.name)

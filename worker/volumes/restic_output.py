@@ -19,6 +19,8 @@ SIZE_TAG = "size="
 MANUAL_TAG = "manual"
 PARTNER_TAG = "with="
 """Begins a tag with the name of a volume that was copied in the same pause."""
+RELEASE_TAG = "release="
+"""Begins the tag with the number of the release that has requested the backup."""
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _NOISE = re.compile(
@@ -113,8 +115,16 @@ def snapshots_of(listed: Iterable[Mapping[str, Any]]) -> list[BackupSnapshot]:
 
 def _snapshot(entry: Mapping[str, Any]) -> BackupSnapshot:
     tags: list[str] = entry.get("tags") or []
-    sizes = [int(tag.removeprefix(SIZE_TAG)) for tag in tags if re.fullmatch(f"{SIZE_TAG}[0-9]{{1,18}}", tag)]
     at = (datetime.fromisoformat(entry["time"]) - EPOCH) // timedelta(microseconds=1) * 1000
-    own_tag = next((tag for tag in tags if not tag.startswith((SIZE_TAG, PARTNER_TAG)) and tag != MANUAL_TAG), "")
+    prefixes = (SIZE_TAG, PARTNER_TAG, RELEASE_TAG)
+    own_tag = next((tag for tag in tags if not tag.startswith(prefixes) and tag != MANUAL_TAG), "")
     partners = tuple(tag.removeprefix(PARTNER_TAG) for tag in tags if tag.startswith(PARTNER_TAG))
-    return BackupSnapshot(entry["id"][:8], at, max(sizes, default=0), own_tag, partners, is_manual=MANUAL_TAG in tags)
+    size = _number_in(tags, SIZE_TAG)
+    release = _number_in(tags, RELEASE_TAG)
+    return BackupSnapshot(entry["id"][:8], at, size, own_tag, partners, MANUAL_TAG in tags, release)
+
+
+def _number_in(tags: Iterable[str], prefix: str) -> int:
+    """Return the number in the tag that begins with `prefix`; 0 if there is none."""
+    numbers = (int(tag.removeprefix(prefix)) for tag in tags if re.fullmatch(f"{prefix}[0-9]{{1,18}}", tag))
+    return max(numbers, default=0)

@@ -100,7 +100,7 @@ def advance_backups(tx: Transaction, release: Release, ids: IdSource, now: int) 
             tx.change(release, backups=results)
     elif not any(_is_briefly_unavailable(tx, backup.volume) for backup in release.backups):
         _apply_new_plans(tx, release, now)
-        tx.change(release, backups=_request(tx, release.backups, ids, now))
+        tx.change(release, backups=_request(tx, release, ids, now))
 
 
 def _apply_new_plans(tx: Transaction, release: Release, now: int) -> None:
@@ -142,10 +142,10 @@ def _is_briefly_unavailable(view: View, name: str) -> bool:
     return home.status.state is not NodeState.READY or transfers.is_busy(volume) or not volume.is_installed
 
 
-def _request(tx: Transaction, planned: Sequence[ReleaseBackup], ids: IdSource, now: int) -> tuple[ReleaseBackup, ...]:
+def _request(tx: Transaction, release: Release, ids: IdSource, now: int) -> tuple[ReleaseBackup, ...]:
     """Start the backups. Return them with those of the volumes that are copied in the same pauses."""
     requested: dict[str, ReleaseBackup] = {}
-    for backup in planned:
+    for backup in release.backups:
         if backup.volume in requested:
             continue
         command = VolumeCommand(VolumeAction.BACKUP, backup.volume)
@@ -155,7 +155,9 @@ def _request(tx: Transaction, planned: Sequence[ReleaseBackup], ids: IdSource, n
         except PyswarmError as error:
             raise BackupFailed(tx, backup.volume, error.message) from None
         for name in (backup.volume, *_volume(tx, backup.volume).backup.partners):
-            requested[name] = ReleaseBackup(name, is_requested=True, earlier_data_at=_volume(tx, name).backup.data_at)
+            volume = _volume(tx, name)
+            tx.change(volume, backup=replace(volume.backup, release=release.number))
+            requested[name] = ReleaseBackup(name, is_requested=True, earlier_data_at=volume.backup.data_at)
     return tuple(requested.values())
 
 

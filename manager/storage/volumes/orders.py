@@ -94,6 +94,7 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
         tag=volume.data_tag,
         data_at=volume.backup.data_at,
         is_manual=volume.backup.is_manual,
+        release=volume.backup.release,
         partners=volume.backup.partners,
         run_id=volume.backup.run_id,
         min_keep=min_keep_of(view, volume.backup.place, volume.spec.name),

@@ -266,7 +266,7 @@ def _last_standby_node(view: View, volumes: Sequence[Volume]) -> Node | None:
 
 
 def started(runs: VolumeRuns, run_id: str, now: int, *, is_manual: bool = False) -> VolumeRuns:
-    return replace(runs, run_id=run_id, started_at=now, has_stopped=False, is_manual=is_manual)
+    return replace(runs, run_id=run_id, started_at=now, has_stopped=False, is_manual=is_manual, release=0)
 
 
 def _enabled(runs: VolumeRuns, now: int) -> VolumeRuns:

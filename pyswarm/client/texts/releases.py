@@ -107,6 +107,18 @@ def cause_of(cause: api.ReleaseCause) -> str:
     return ": ".join(filter(None, (cause.get("Service"), cause["Message"])))
 
 
+def _how_to_restore(release: api.Release) -> Iterator[str]:
+    """Yield the commands that restore the data, first those from before all failed migrations."""
+    heading = "If the migration has damaged the data, restore its backup. This also undoes all later writes:"
+    if first := release.get("FirstFailure"):
+        yield f"Release {first['Number']} may have damaged the data already. To undo it and all later writes, run:"
+        yield from (f"    {command}" for command in first["RestoreCommands"])
+        heading = f"Only if the data was sound after release {first['Number']}, restore this release's backup instead:"
+    if commands := release.get("RestoreCommands"):
+        yield heading
+        yield from (f"    {command}" for command in commands)
+
+
 def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines that say how a release has ended, and which state the stack has.
 
@@ -124,12 +136,7 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
     for item in release["Services"]:
         if reason := item.get("NotReverted"):
             yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
-    if commands := release.get("RestoreCommands"):
-        yield "If the migration has damaged the data, restore its backup. This also undoes all later writes:"
-        yield from (f"    {command}" for command in commands)
-    if first := release.get("FirstFailure"):
-        yield f"Release {first['Number']} may have damaged the data already. To undo it and all later writes, run:"
-        yield from (f"    {command}" for command in first["RestoreCommands"])
+    yield from _how_to_restore(release)
     if release["State"] == State.REVERTED:
         verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
         if errors:

@@ -20,10 +20,14 @@ def is_active(transfer: api.Transfer | None) -> bool:
 
 
 def snapshot_notes(snapshot: api.Snapshot) -> list[str]:
+    notes = []
+    if "Release" in snapshot:
+        notes.append(f"before the migration of release {snapshot['Release']}")
+    elif snapshot.get("Manual"):
+        notes.append("manual")
     if snapshot.get("Foreign"):
-        return ["of another cluster or a removed volume"]
-    notes = ["manual"] if snapshot.get("Manual") else []
-    if not snapshot["Current"]:
+        notes.append("of another cluster or a removed volume")
+    elif not snapshot["Current"]:
         notes.append("from before an empty start or adoption")
     return notes
 

@@ -77,6 +77,7 @@ Snapshot = TypedDict(
         "Size": int,
         "Current": bool,
         "Manual": NotRequired[bool],
+        "Release": NotRequired[int],
         "Foreign": NotRequired[bool],
     },
 )

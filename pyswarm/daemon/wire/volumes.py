@@ -120,7 +120,7 @@ def show_snapshot(volume: Volume, snapshot: BackupSnapshot) -> api.Snapshot:
         **omit_zero(At=optional_time(snapshot.at)),
         "Size": snapshot.size,
         "Current": volume.has_data_of(snapshot),
-        **omit_zero(Manual=snapshot.is_manual, Foreign=not volume.owns(snapshot)),
+        **omit_zero(Manual=snapshot.is_manual, Release=snapshot.release, Foreign=not volume.owns(snapshot)),
     }
 
 

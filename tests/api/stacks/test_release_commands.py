@@ -138,6 +138,8 @@ async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_fa
     assert restore in (await shop.pyswarm("stack", "releases", "shop")).stderr
     assert restore in (await shop.pyswarm.run("explain")).stdout
     assert "damaged the data already" not in failed.stderr
+    notes = await shop.pyswarm("volume", "backups", "--format={{.Note}}", "data")
+    assert notes.lines == ["before the migration of release 3"]
 
     await shop.end_migration("task: non-zero exit (1)")  # the retry would wait for this last attempt
     deploying = await start()
@@ -147,9 +149,11 @@ async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_fa
         await shop.end_migration("task: non-zero exit (1)")
     retried = await deploying
     assert "Release 3 may have damaged the data already" in retried.stderr
-    for text in (retried.stderr, (await shop.pyswarm.run("explain")).stdout):
+    assert retried.stderr.index(restore) < retried.stderr.index("--from bad00000")
+    for command in ("explain", "status"):
+        text = " ".join((await shop.pyswarm.run(command)).stdout.split())
         assert restore in text
-        assert "--from bad00000" in text
+        assert "bad00000" not in text
 
 
 async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Shop):

@@ -80,7 +80,9 @@ class VolumeAgents:
         if job.kind is VolumeJobKind.CHECK_BACKUP:
             return VolumeJobStatus(job.id, is_done=True, error=self.check_error)
         now = 0 if result.get("error") else self.cluster.clock.now()
-        snapshots = (BackupSnapshot("4f2a9c1e", now, 10 * MIB, job.tag, job.partners),) if now else ()
+        snapshots = (
+            (BackupSnapshot("4f2a9c1e", now, 10 * MIB, job.tag, job.partners, release=job.release),) if now else ()
+        )
         return replace(VolumeJobStatus(job.id, is_done=True, data_at=now, snapshots=snapshots), **result)
 
     async def command(self, action: VolumeAction, **fields) -> None:

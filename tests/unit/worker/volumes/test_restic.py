@@ -62,6 +62,13 @@ async def test_snapshots_are_listed_and_restored(repository, tmp_path):
 
 
 @pytest.mark.programs("restic")
+async def test_snapshot_has_the_marks_of_its_backup(repository, tmp_path):
+    (tmp_path / "data").mkdir()
+    stored = await repository.back_up(tmp_path / "data", "a", AT, 1, is_manual=True, partners=["wal"], release=3)
+    assert await repository.snapshots() == [BackupSnapshot(stored, AT, 1, "a", ("wal",), is_manual=True, release=3)]
+
+
+@pytest.mark.programs("restic")
 async def test_retention_covers_all_paths_but_only_one_tag(repository, tmp_path):
     other = await back_up(repository, tmp_path / "w1", tag="earlier")
     await back_up(repository, tmp_path / "w1", at=AT + SECOND)

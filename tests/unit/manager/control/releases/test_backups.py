@@ -75,9 +75,11 @@ def test_nothing_changes_until_the_backup_has_ended_also_under_a_new_leader():
     stack.change_leader()
     stack.wait(610)  # a running backup counts as progress
     assert (stack.specs(), stack.jobs(BACKUP)) == (before, jobs)
-    assert stack.volume().backup.is_manual
+    assert [(job.is_manual, job.release) for _, job in jobs] == [(True, 2)]
     stack.end_backup()
     assert (stack.version(), set(stack.specs())) == (2, {"db", "web", "migrate", "new", "old"})
+    stack.command(VolumeAction.BACKUP)
+    assert stack.volume().backup.release == 0
     assert restore_commands(release_of(stack, 2)) == ["pyswarm volume restore data --target offsite --from abcd"]
 
 

@@ -467,6 +467,16 @@ async def test_one_command_restores_a_removed_volume_and_its_partner(pyswarm, no
     assert "WARNING" not in both.stderr
 
 
+async def test_partner_that_joins_a_restore_is_named_while_the_data_is_fetched(pyswarm, nodes):
+    await add_backups(pyswarm)
+    async with pyswarm.on_a_terminal("volume", "restore", "db", "--target", "nas") as terminal:
+        await terminal.shows("Restoring db on")
+        await nodes.follow_orders(is_done=False, partner_snapshots={"wal": "abcd"})
+        await terminal.shows("wal was backed up in the same pause, and is restored too")
+        await nodes.follow_orders(3, data_at=START)
+        assert await terminal.ended() == 0
+
+
 async def test_failed_restore_of_removed_volumes_leaves_none_of_them(pyswarm, nodes):
     await add_backups(pyswarm)
     failed = await nodes.run("volume restore db --target nas --to w2", partner_snapshots={"wal": "abcd", "gone": ""})

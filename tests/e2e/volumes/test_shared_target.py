@@ -14,12 +14,13 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
 ROW = "/var/lib/docker/volumes/data/_data/row"
+REPOSITORIES = ("data", "_cluster")
 PRODUCTION, STAGING = "m1", "m2"
 
 
 def test_own_backups_outlast_mistakes_and_are_the_ones_that_come_back(tmp_path: Path) -> None:
     target = tmp_path / "nas"
-    for name in ("data", "_cluster"):
+    for name in REPOSITORIES:
         new_repository(target / name)
     with new_hosts(managers=2, workers=0) as cluster:
         for host in (PRODUCTION, STAGING):
@@ -40,6 +41,15 @@ def test_own_backups_outlast_mistakes_and_are_the_ones_that_come_back(tmp_path: 
         flags = ("--yes", "--credentials", str(credentials), "--advertise-addr", "eth0")
         cluster.pyswarm(STAGING, "recover", *flags, str(target))
         assert cluster.host(STAGING).path(ROW).read_text() == "production"
+
+        earlier = {item["id"] for name in REPOSITORIES for item in stored_in(target / name)}
+        back_up(cluster, STAGING, "after the recovery")
+        cluster.pyswarm(STAGING, "backup")
+        assert earlier < {item["id"] for name in REPOSITORIES for item in stored_in(target / name)}
+        cluster.pyswarm(STAGING, "leave", "--force")
+        cluster.host(STAGING).path(ROW).write_text("damaged")
+        cluster.pyswarm(STAGING, "recover", *flags, str(target))
+        assert cluster.host(STAGING).path(ROW).read_text() == "after the recovery"
 
 
 def start_database(cluster: Cluster, host: str, target: Path) -> None:

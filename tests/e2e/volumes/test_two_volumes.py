@@ -34,8 +34,7 @@ def cluster() -> Iterator[Cluster]:
         yield found
 
 
-@pytest.fixture(scope="module")
-def database(cluster) -> Database:
+def create_database(cluster: Cluster) -> Database:
     flags = (*postgres_flags("db", 5432, "data"), "--mount=source=wal,target=/wal", "--entrypoint=sh")
     cluster.pyswarm("m1", "node", "update", "--availability=pause", "m1")
     cluster.pyswarm("m1", "service", "create", *flags, IMAGE, "-ec", START)
@@ -43,6 +42,11 @@ def database(cluster) -> Database:
     found.create_table()
     cluster.pyswarm("m1", "node", "update", "--availability=active", "m1")
     return found
+
+
+@pytest.fixture(scope="module")
+def database(cluster) -> Database:
+    return create_database(cluster)
 
 
 @pytest.fixture(scope="module")
@@ -96,6 +100,25 @@ def test_each_of_twenty_backups_restores_a_sound_database_with_all_earlier_rows(
             writer.wait_for_more()
         restore_and_check(cluster, database, before, name)
         assert writer.lost(), "the database still has the rows from after the backup"
+
+
+@pytest.mark.usefixtures("target")
+def test_one_command_restores_both_removed_volumes_after_a_new_deployment(cluster, database):
+    with under_load(database) as writer:
+        writer.wait_for_more(20)
+        before = set(writer.acknowledged)
+        cluster.pyswarm("m1", "volume", "backup", "data")
+    cluster.pyswarm("m1", "service", "rm", "db")
+    wait_for("the container has ended", lambda: not cluster.containers("w1"), TIMEOUT)
+    cluster.pyswarm("m1", "volume", "rm", *VOLUMES)
+    snapshot = cluster.pyswarm("m1", "volume", "backups", "--quiet", "data").split()[-1]
+    create_database(cluster)
+    with replacing_task(cluster, "db"):
+        output = cluster.pyswarm("m1", "volume", "restore", "data", "--target", "offsite", "--from", snapshot)
+    assert "Restored data and wal on w1" in output
+    check_restored(cluster, database, before)
+    for name in VOLUMES:  # for the following tests
+        cluster.pyswarm("m1", "volume", "update", name, "--backup", "offsite")
 
 
 def test_standby_copies_are_promoted_together_after_the_loss_of_the_home(cluster, database):

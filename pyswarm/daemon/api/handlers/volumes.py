@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from aiohttp import web
 
-from core.errors import InvalidArgument, NotFound
+from core.errors import NotFound
 from core.model import LocalState, Node, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
 from manager.control.validation import validate_service_spec
@@ -56,13 +56,15 @@ async def inspect(request: web.Request) -> web.Response:
 async def stored_backups(request: web.Request) -> web.Response:
     """Return all snapshots that the backup target `target` has of volumes with this name, oldest first.
 
-    The volume need not exist. The manager reads the repository, so it needs restic.
+    The default is the volume's target. With `target`, the volume need not exist. The manager reads the repository, so
+    it needs restic.
     """
-    name, target = request.match_info["ref"], request.query.get("target", "")
-    if not target:
-        raise InvalidArgument("name a backup target with the parameter `target`")
+    name = request.match_info["ref"]
     view, _ = await control(request).read_state()
     volume = view.named(Volume, name) or view.get(Volume, name) or Volume(spec=VolumeSpec(name))
+    target = request.query.get("target") or volume.backup.place
+    if not target:
+        raise NotFound(f"no backups of volume {name} are known: name their backup target with the parameter `target`")
     snapshots = await node_of(request).stored_backups(target, volume.spec.name)
     return json_response([show_snapshot(volume, snapshot) for snapshot in snapshots])
 

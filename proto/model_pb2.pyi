@@ -3044,12 +3044,14 @@ class Cluster(_message.Message):
     SUBNET_SIZE_FIELD_NUMBER: _builtins.int
     DATA_PATH_PORT_FIELD_NUMBER: _builtins.int
     FORMER_NODES_FIELD_NUMBER: _builtins.int
+    RESTORED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     level: _builtins.int
     """the feature level that all managers support; absent: 1"""
     subnet_size: _builtins.int
     data_path_port: _builtins.int
+    restored_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3076,10 +3078,11 @@ class Cluster(_message.Message):
         subnet_size: _builtins.int = ...,
         data_path_port: _builtins.int = ...,
         former_nodes: _abc.Iterable[Global___NodeSpec] | None = ...,
+        restored_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_nodes", b"former_nodes", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_nodes", b"former_nodes", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3378,6 +3381,7 @@ class VolumeTransfer(_message.Message):
     DATA_AT_FIELD_NUMBER: _builtins.int
     RESTORED_ID_FIELD_NUMBER: _builtins.int
     PARTNER_SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    ADDS_PARTNERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     to_node: _builtins.str
     step: _builtins.int
@@ -3391,6 +3395,7 @@ class VolumeTransfer(_message.Message):
     attempt: _builtins.int
     data_at: _builtins.int
     restored_id: _builtins.str
+    adds_partners: _builtins.bool
     @_builtins.property
     def partner_snapshots(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -3410,10 +3415,11 @@ class VolumeTransfer(_message.Message):
         data_at: _builtins.int = ...,
         restored_id: _builtins.str = ...,
         partner_snapshots: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        adds_partners: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "partner_snapshots", b"partner_snapshots", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds_partners", b"adds_partners", "attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "partner_snapshots", b"partner_snapshots", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3429,11 +3435,13 @@ class BackupSnapshot(_message.Message):
     TAG_FIELD_NUMBER: _builtins.int
     PARTNERS_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     at: _builtins.int
     size: _builtins.int
     tag: _builtins.str
     is_manual: _builtins.bool
+    release: _builtins.int
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3445,10 +3453,11 @@ class BackupSnapshot(_message.Message):
         tag: _builtins.str = ...,
         partners: _abc.Iterable[_builtins.str] | None = ...,
         is_manual: _builtins.bool = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "is_manual", b"is_manual", "partners", b"partners", "size", b"size", "tag", b"tag"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "is_manual", b"is_manual", "partners", b"partners", "release", b"release", "size", b"size", "tag", b"tag"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3472,6 +3481,7 @@ class VolumeRuns(_message.Message):
     PARTNERS_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3485,6 +3495,7 @@ class VolumeRuns(_message.Message):
     hostname: _builtins.str
     pause: _builtins.int
     is_manual: _builtins.bool
+    release: _builtins.int
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3504,10 +3515,11 @@ class VolumeRuns(_message.Message):
         partners: _abc.Iterable[_builtins.str] | None = ...,
         pause: _builtins.int = ...,
         is_manual: _builtins.bool = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3947,6 +3959,7 @@ class VolumeJob(_message.Message):
     RUN_ID_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
     MIN_KEEP_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     kind: _builtins.int
     volume_id: _builtins.str
@@ -3967,6 +3980,7 @@ class VolumeJob(_message.Message):
     run_id: _builtins.str
     is_manual: _builtins.bool
     min_keep: _builtins.str
+    release: _builtins.int
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
     @_builtins.property
@@ -3999,10 +4013,11 @@ class VolumeJob(_message.Message):
         run_id: _builtins.str = ...,
         is_manual: _builtins.bool = ...,
         min_keep: _builtins.str = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "is_manual", b"is_manual", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "min_keep", b"min_keep", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "is_manual", b"is_manual", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "min_keep", b"min_keep", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "release", b"release", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4358,6 +4373,7 @@ class Volume(_message.Message):
     REMOVED_FIELD_NUMBER: _builtins.int
     BACKUP_CHECK_FIELD_NUMBER: _builtins.int
     AWAITS_RESTORE_FIELD_NUMBER: _builtins.int
+    CLUSTER_RESTORES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     hostname: _builtins.str
@@ -4392,6 +4408,8 @@ class Volume(_message.Message):
     def removals(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeRemoval]: ...
     @_builtins.property
     def backup_check(self) -> Global___BackupCheck: ...
+    @_builtins.property
+    def cluster_restores(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
@@ -4419,10 +4437,11 @@ class Volume(_message.Message):
         removed: _builtins.bool = ...,
         backup_check: Global___BackupCheck | None = ...,
         awaits_restore: _builtins.bool = ...,
+        cluster_restores: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

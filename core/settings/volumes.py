@@ -46,6 +46,7 @@ TEAMS_MIN_KEEP = "7d"
 """The minimum retention of teams' volumes on a backup target that sets none."""
 SHORTEST_INTERVAL = 10 * SECOND
 _DAY = 24 * 3600 * SECOND
+_SAMPLED_INTERVALS = 10
 _OFF = "off"
 _OPTION_START = re.compile(r" (?=[^ =]*=)")
 _DAYS = re.compile(r"([0-9]{1,4})([dw])")
@@ -119,6 +120,13 @@ class BackupPlan:
 
         return schedule_of(self.cron, self.timezone)
 
+    @property
+    def mean_interval(self) -> int:
+        if (schedule := self.schedule) is None:
+            return self.every
+        times = list(islice(schedule.times_after(0), _SAMPLED_INTERVALS + 1))
+        return (times[-1] - times[0]) // _SAMPLED_INTERVALS
+
 
 @dataclass(frozen=True, slots=True)
 class StandbyPlan:
@@ -129,6 +137,12 @@ class StandbyPlan:
 
 def is_name(text: str) -> bool:
     return len(text) <= MAX_NAME and NAME.fullmatch(text) is not None
+
+
+def check_name(name: str) -> None:
+    """Raise InvalidArgument unless a volume can have this name."""
+    if not is_name(name):
+        raise InvalidArgument(f"{name!r} is not a valid volume name: use letters, digits, '_', '.' and '-'")
 
 
 def own_labels(labels: Mapping[str, str]) -> dict[str, str]:

@@ -6,12 +6,14 @@ import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from core.model.volumes import INCOMING, LATEST, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.model import BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
+from core.model.backups import owner_in
+from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings import volumes
 from core.settings.retention import Retention, listed
 from core.settings.volumes import BackupMode
@@ -23,7 +25,7 @@ from worker.volumes.job_sets import JobSets, Member
 from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
 from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
-from worker.volumes.snapshot_choice import choose_snapshot, matching_partner
+from worker.volumes.snapshot_choice import choose_snapshot, matching_partner, without_partners
 
 _LONGEST_COMMAND_HOURS = 6
 _PROGRESS_SECONDS = 2.0
@@ -82,11 +84,23 @@ class Backups:
             await self._storage.folder(job)
             async with self._limits_of(job).reads:
                 await self._repository(job).open(create=True)  # first, so that no container is paused in vain
+        await self._discard_partial_backups([job for job, _ in members])
         async with AsyncExitStack() as upload_slot:
             async with self._sources(members) as sources:
                 await upload_slot.enter_async_context(self._upload_limit(members[0].job))
                 uploads = await self._upload_all(members, sources)
             return [await self._expire(upload) for upload in uploads]
+
+    async def _discard_partial_backups(self, jobs: Sequence[VolumeJob]) -> None:
+        """Delete what interrupted runs have left. `keep` would count it, and expire a complete backup in its place."""
+        if len(jobs) == 1 or jobs[0].keeps_all:
+            return
+        async with self._limits_of(jobs[0]).reads:
+            by_volume = {job.name: await self._repository(job).snapshots() for job in jobs}
+            for job in jobs:
+                for snapshot in without_partners(job, by_volume):
+                    with suppress(VolumeError):  # a target that forbids deletions must still get backups
+                        await self._repository(job).discard(snapshot.id)
 
     async def _upload_all(self, members: Sequence[Member], sources: Sequence[PointInTimeCopy]) -> list[_Upload]:
         uploads: list[_Upload] = []
@@ -114,6 +128,7 @@ class Backups:
             is_live=volumes.settings_of(job.labels).backup_mode is BackupMode.LIVE,
             is_manual=job.is_manual,
             partners=job.partners,
+            release=job.release,
         )
         return _Upload(job, await repository.making_room(_retention_of(job), upload), source.at, size)
 
@@ -127,7 +142,7 @@ class Backups:
             raise VolumeError(
                 "the new snapshot was deleted at once, because others have later times: check the nodes' clocks"
             )
-        newest = listed(snapshots, job.volume_id)
+        newest = listed(snapshots, owner_in(job.tag))
         return VolumeJobStatus(error=error, copied=size, total=size, data_at=at, snapshots=newest)
 
     def _repository(self, job: VolumeJob) -> Repository:
@@ -233,8 +248,14 @@ class Backups:
     async def _from_backup(self, job: VolumeJob, folder: Path, report: Report) -> int:
         """Create `folder/data`. Return the data's time."""
         repository, snapshot = await self._find(job)
+        partners = await self._partner_snapshots(job, snapshot)
+
+        def with_partners(status: VolumeJobStatus) -> None:
+            report(replace(status, partner_snapshots=partners))
+
+        with_partners(VolumeJobStatus(total=snapshot.size))
         restored = folder / "restored"
-        async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, report):
+        async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, with_partners):
             await repository.restore(snapshot.id, restored, *["--no-lock"] * job.without_lock)
         top = [path.name for path in restored.glob("*")]
         if top not in _TOP_FOLDERS or (restored / top[0]).is_symlink() or not (restored / top[0]).is_dir():
@@ -242,11 +263,11 @@ class Backups:
         (restored / top[0]).rename(folder / "data")
         restored.rmdir()
         (folder / _SNAPSHOT_FILE).write_text(snapshot.id)
-        (folder / _PARTNERS_FILE).write_text(json.dumps(await self._partner_snapshots(job, snapshot)))
+        (folder / _PARTNERS_FILE).write_text(json.dumps(partners))
         return snapshot.at
 
     async def _partner_snapshots(self, job: VolumeJob, snapshot: BackupSnapshot) -> dict[str, str]:
-        """Return `VolumeJobStatus.partner_snapshots`. They are only advice, so errors do not fail the restore."""
+        """Return `VolumeJobStatus.partner_snapshots`. Errors do not fail the job: the leader may need no partner."""
         ids = dict.fromkeys(filter(volumes.is_name, snapshot.partners), "")
         for name in ids:
             with suppress(VolumeError):
@@ -292,7 +313,7 @@ def _retention_of(job: VolumeJob) -> Retention:
     plan = volumes.settings_of(job.labels).backup
     if plan is None or job.keeps_all:
         return Retention(job.tag)
-    return Retention(job.tag, plan.keep, volumes.parse_min_keep(job.min_keep))
+    return Retention.of_volume(job.tag, plan, job.min_keep)
 
 
 def _has_command(container: RunningContainer, name: str) -> bool:

@@ -92,7 +92,9 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
     job = replace(
         _job(view, volume.backup.run_id, volume, VolumeJobKind.BACKUP),
         tag=volume.data_tag,
+        data_at=volume.backup.data_at,
         is_manual=volume.backup.is_manual,
+        release=volume.backup.release,
         partners=volume.backup.partners,
         run_id=volume.backup.run_id,
         min_keep=min_keep_of(view, volume.backup.place, volume.spec.name),
@@ -169,7 +171,10 @@ def _from_own_backups(view: View, job: VolumeJob, transfer: VolumeTransfer) -> V
 
 
 def _own_tag(volume: Volume) -> str:
-    return volume.newest_snapshot.tag if volume.snapshots else volume.data_tag
+    if volume.snapshots:
+        return volume.newest_snapshot.tag
+    # The original of a restored cluster may have made its first backup after the cluster's.
+    return volume.data_tags[-2] if volume.cluster_restores else volume.data_tag
 
 
 def _images(view: View, volume: Volume) -> tuple[VolumeImage, ...]:

@@ -12,7 +12,7 @@ import pytest
 
 from core.clock import SECOND
 from core.event_loop import EventLoop
-from core.model.volumes import BackupSnapshot
+from core.model import BackupSnapshot
 from core.settings.retention import Retention
 from tests.support.servers.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
 from tests.support.waiting import eventually
@@ -59,6 +59,13 @@ async def test_snapshots_are_listed_and_restored(repository, tmp_path):
     assert await repository.snapshots() == snapshots
     await repository.restore(old, tmp_path / "restored")
     assert (tmp_path / "restored/data/file").read_text() == "old"
+
+
+@pytest.mark.programs("restic")
+async def test_snapshot_has_the_marks_of_its_backup(repository, tmp_path):
+    (tmp_path / "data").mkdir()
+    stored = await repository.back_up(tmp_path / "data", "a", AT, 1, is_manual=True, partners=["wal"], release=3)
+    assert await repository.snapshots() == [BackupSnapshot(stored, AT, 1, "a", ("wal",), is_manual=True, release=3)]
 
 
 @pytest.mark.programs("restic")

@@ -2262,6 +2262,7 @@ class CanaryStatus(_message.Message):
     ABORTS_FIELD_NUMBER: _builtins.int
     OLD_ABORTS_FIELD_NUMBER: _builtins.int
     IS_SWITCH_FIELD_NUMBER: _builtins.int
+    OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     old_version: _builtins.int
     step: _builtins.int
     share: _builtins.int
@@ -2273,6 +2274,8 @@ class CanaryStatus(_message.Message):
     aborts: _builtins.int
     old_aborts: _builtins.int
     is_switch: _builtins.bool
+    @_builtins.property
+    def old_clients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -2287,10 +2290,11 @@ class CanaryStatus(_message.Message):
         aborts: _builtins.int = ...,
         old_aborts: _builtins.int = ...,
         is_switch: _builtins.bool = ...,
+        old_clients: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "is_switch", b"is_switch", "old_aborts", b"old_aborts", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "is_switch", b"is_switch", "old_aborts", b"old_aborts", "old_clients", b"old_clients", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4762,6 +4766,7 @@ class NetworkPeer(_message.Message):
     IS_ROUTER_FIELD_NUMBER: _builtins.int
     TUNNEL_FIELD_NUMBER: _builtins.int
     PROBED_HOST_FIELD_NUMBER: _builtins.int
+    SERVES_OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
@@ -4769,6 +4774,7 @@ class NetworkPeer(_message.Message):
     serving: _builtins.bool
     is_router: _builtins.bool
     probed_host: _builtins.str
+    serves_old_clients: _builtins.bool
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4788,10 +4794,11 @@ class NetworkPeer(_message.Message):
         is_router: _builtins.bool = ...,
         tunnel: Global___Tunnel | None = ...,
         probed_host: _builtins.str = ...,
+        serves_old_clients: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4806,6 +4813,7 @@ class NetworkService(_message.Message):
     VIRTUAL_IPS_FIELD_NUMBER: _builtins.int
     STACK_FIELD_NUMBER: _builtins.int
     PRIVATE_NAMES_FIELD_NUMBER: _builtins.int
+    OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     stack: _builtins.str
     @_builtins.property
@@ -4814,6 +4822,8 @@ class NetworkService(_message.Message):
     def virtual_ips(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def private_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def old_clients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -4822,10 +4832,11 @@ class NetworkService(_message.Message):
         virtual_ips: _abc.Iterable[_builtins.str] | None = ...,
         stack: _builtins.str = ...,
         private_names: _abc.Iterable[_builtins.str] | None = ...,
+        old_clients: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "private_names", b"private_names", "service_id", b"service_id", "stack", b"stack", "virtual_ips", b"virtual_ips"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "old_clients", b"old_clients", "private_names", b"private_names", "service_id", b"service_id", "stack", b"stack", "virtual_ips", b"virtual_ips"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

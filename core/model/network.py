@@ -152,6 +152,8 @@ class NetworkPeer:
     """The tunnel of the peer's node, only in encrypted networks. There, a peer without a tunnel gets no packets."""
     probed_host: str = ""
     """If set, the peer is the node with this hostname, and exchanges probes with the node that receives the peer."""
+    serves_old_clients: bool = False
+    """Whether the container gets the connections of `NetworkService.old_clients`."""
 
     @property
     def is_ingress_endpoint(self) -> bool:
@@ -169,6 +171,8 @@ class NetworkService:
     """The name of the service's stack, if any. Tasks find the names of their own stack first."""
     private_names: tuple[str, ...] = ()
     """Names that resolve only for the tasks of `stack`. Nodes of earlier versions do not resolve them at all."""
+    old_clients: tuple[str, ...] = ()
+    """The ids of tasks whose connections go to the peers with `serves_old_clients`, while there are such peers."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -148,6 +148,8 @@ class CanaryStatus:
     old_aborts: int = 0
     is_switch: bool = False
     """Whether a release replaces all tasks in one step. The share is then 0 or 100, and applies to all clients."""
+    old_clients: tuple[str, ...] = ()
+    """The ids of the other tasks that the release replaces. They keep reaching the old tasks after the switch."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,12 +64,14 @@ def entries_of(service: Service, ingress: set[str], shared: Collection[str] = ()
     aliases = {reference.network_id: reference.aliases for reference in service.spec.task.networks}
     labels = service.spec.labels
     is_dnsrr = (service.spec.endpoint or EndpointSpec()).mode is EndpointMode.DNSRR
+    old_clients = service.canary.old_clients if service.canary else ()
     entries = {
         network_id: NetworkService(
             service.id,
             () if network_id in ingress else (service.spec.name, *aliases.get(network_id, ())),
             virtual_ips.get(network_id, ()),
             "" if network_id in ingress else labels.get(STACK) or labels.get(OF_STACK, ""),
+            old_clients=() if network_id in ingress else old_clients,
         )
         for network_id in (virtual_ips.keys() | aliases.keys() if is_dnsrr else virtual_ips)
     }
@@ -80,11 +82,12 @@ def entries_of(service: Service, ingress: set[str], shared: Collection[str] = ()
 
 
 def peers_of(
-    task: Task, node: Node, ingress: set[str], may_serve: bool, shared: Collection[str] = ()
+    task: Task, node: Node, ingress: set[str], may_serve: bool, shared: Collection[str] = (), is_former: bool = False
 ) -> dict[str, NetworkPeer]:
     """Return the task's peer in each network; none if the task is not assigned yet or has ended.
 
-    In the networks that its team shares with others, its hostname does not resolve.
+    In the networks that its team shares with others, its hostname does not resolve. `is_former` is the result of
+    `has_given_up_clients`.
     """
     if not (task.addresses and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING):
         return {}
@@ -92,10 +95,9 @@ def peers_of(
     for item in task.addresses:
         addresses[item.network_id] = (*addresses.get(item.network_id, ()), _without_prefix(item.address))
     container = task.status.container
-    serving = (
+    is_up = (
         task.status.state is TaskState.RUNNING
         and task.desired_state < TaskState.SHUTDOWN
-        and may_serve
         and container is not None
         and container.address != ""
         and node.status.state is not NodeState.DOWN
@@ -111,8 +113,9 @@ def peers_of(
             task.service_id,
             () if network_id in ingress else names[:1] if network_id in shared else names,
             # The ingress state, not this value, determines which tasks get connections to published ports.
-            serving and network_id not in ingress,
+            is_up and may_serve and network_id not in ingress,
             is_router(task),
+            serves_old_clients=is_up and is_former and network_id not in ingress,
         )
         for network_id, found in addresses.items()
     }

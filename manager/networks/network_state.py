@@ -34,7 +34,7 @@ from manager.networks.network_entries import (
     tunnel_of,
 )
 from manager.networks.network_log import NetworkLog
-from manager.queries.clients import may_get_clients, with_affected_tasks
+from manager.queries.clients import has_given_up_clients, may_get_clients, with_affected_tasks
 from manager.queries.encryption import can_encrypt
 from manager.queries.teams import shared_networks
 from manager.state.store import Event, EventKind, View
@@ -273,7 +273,10 @@ class NetworkTable:
         node = view.node(task.node_id) if view is not None else None
         is_allowed = view is None or may_get_clients(view, task)
         shared = shared_networks(view, task.service_name, (one.network_id for one in task.addresses)) if view else ()
-        peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed, shared), node) if node else {}
+        peers = {}
+        if view is not None and node is not None:
+            is_former = has_given_up_clients(view, task)
+            peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed, shared, is_former), node)
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         is_withheld = peers and not is_allowed and task.desired_state < TaskState.SHUTDOWN
         (self._withheld.add if is_withheld else self._withheld.discard)(task.id)
@@ -307,7 +310,9 @@ class NetworkTable:
         """Add the node's tunnel to its peers in encrypted networks, and return `peers`."""
         for key in self._encrypted(peers):
             tunnel = tunnel_of(node)
-            peers[key] = replace(peers[key], tunnel=tunnel, serving=peers[key].serving and tunnel is not None)
+            peers[key] = replace(peers[key], tunnel=tunnel)
+            if tunnel is None:
+                peers[key] = replace(peers[key], serving=False, serves_old_clients=False)
         return peers
 
     def _encrypted(self, network_ids: Iterable[str]) -> list[str]:

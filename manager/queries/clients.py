@@ -38,6 +38,12 @@ def may_get_clients(view: View, task: Task) -> bool:
     return has_active_version(view.service(task.service_id), task) and may_serve(view, task)
 
 
+def has_given_up_clients(view: View, task: Task) -> bool:
+    """Return whether the task is an old one of a service whose clients have switched."""
+    service = view.service(task.service_id)
+    return service is not None and is_switched(service) and not task.is_canary
+
+
 def has_switched(event: Event) -> bool:
     """Return whether the event gives a service's clients to its other version."""
     service = event.object

@@ -37,13 +37,13 @@ _ALL = 100
 """The share of the new tasks once they have the clients."""
 
 
-def begin_switch(tx: Transaction, before: Service, service: Service, now: int) -> None:
+def begin_switch(tx: Transaction, before: Service, service: Service, old_clients: tuple[str, ...], now: int) -> None:
     """Turn the update from `before` to the stored `service` into a switch, if the service allows one."""
     if not _may_switch(tx, before, service):
         return
     old_version = before.canary.old_version if before.canary else before.spec_version
     status = service.update_status or UpdateStatus(UpdateState.UPDATING, now, message=IN_PROGRESS)
-    canary = CanaryStatus(old_version, is_switch=True)
+    canary = CanaryStatus(old_version, is_switch=True, old_clients=old_clients)
     tx.change(service, canary=canary, previous_spec=old_spec(before), update_status=status)
 
 

@@ -2,6 +2,7 @@
 
 - A connection to a virtual IP goes to a container of the service. Without containers, the connection is refused.
   The exception is a task that connects to its own service, as its health check may do: it reaches itself.
+  During a release, a task that is about to be replaced keeps reaching the service's old containers.
 - Containers reach only containers and virtual IPs of their own networks.
 - Internal networks have no way out. On the node, their containers reach only the DNS server.
 - In the ingress network, only nodes and routers reach containers.
@@ -15,7 +16,7 @@ from functools import lru_cache
 from string import Template
 
 from core.linux.filter_tables import Table
-from core.model.network import NetworkPeer, node_mac_address
+from core.model.network import NetworkPeer, NetworkService, node_mac_address
 from core.ports import DATA_PATH_PORT
 from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
@@ -150,7 +151,7 @@ def backends(networks: Networks) -> Mapping[str, frozenset[str]]:
             address
             for service in network.services.values()
             if service.virtual_ips
-            for peer in network.backends(service.service_id)
+            for peer in (*network.backends(service.service_id), *network.old_backends(service))
             for address in peer.addresses
         )
         for network in networks.values()
@@ -203,15 +204,13 @@ def _add_virtual_ips(elements: _Elements, chains: _Chains, network: KnownNetwork
     bridge = _quoted_bridge(network)
     for service in network.services.values():
         peers = () if network.settings.ingress else network.backends(service.service_id)
-        addresses = sorted({address for peer in peers for address in peer.addresses})
         for virtual_ip in service.virtual_ips:
             version = _version(virtual_ip)
-            targets = tuple(address for address in addresses if _version(address) == version)
-            forwarding = _forward_to(targets or (virtual_ip,))
-            if not addresses and not network.settings.ingress:
+            forwarding = _forward_to(_addresses(peers, version) or (virtual_ip,))
+            if not peers and not network.settings.ingress:
                 forwarding = (*_to_itself(local, service.service_id, version), *forwarding)
             chain = _chain(virtual_ip)
-            chains[chain] = forwarding
+            chains[chain] = (*_to_old_backends(network, service, local, version), *forwarding)
             elements[f"addresses{version}"][virtual_ip] = ""
             elements[f"virtual_ips{version}"][f"{bridge} . {virtual_ip}"] = ""
             elements[f"services{version}"][f"{bridge} . {virtual_ip}"] = f"jump {chain}"
@@ -245,10 +244,28 @@ def _closed_addresses(networks: Networks, node_id: str) -> Iterator[str]:
 
 def _to_itself(local: Iterable[NetworkPeer], service_id: str, version: int) -> Iterator[str]:
     """Yield rules that send a connection from a container of the service back to this container."""
-    addresses = (address for peer in local if peer.service_id == service_id for address in peer.addresses)
+    own = [peer for peer in local if peer.service_id == service_id]
     protocol = _PROTOCOLS[version]
-    for address in sorted(address for address in addresses if _version(address) == version):
+    for address in _addresses(own, version):
         yield f"{protocol} saddr {address} dnat {protocol} to {address}"
+
+
+def _to_old_backends(
+    network: KnownNetwork, service: NetworkService, local: Iterable[NetworkPeer], version: int
+) -> Iterator[str]:
+    """Yield rules that send the connections of the service's old clients on this node to its old containers."""
+    targets = _addresses(network.old_backends(service), version)
+    if not targets:
+        return
+    clients = [peer for peer in local if peer.task_id in service.old_clients]
+    for address in _addresses(clients, version):
+        for rule in _forward_to(targets):
+            yield f"{_PROTOCOLS[version]} saddr {address} {rule}"
+
+
+def _addresses(peers: Iterable[NetworkPeer], version: int) -> tuple[str, ...]:
+    found = {address for peer in peers for address in peer.addresses}
+    return tuple(sorted(address for address in found if _version(address) == version))
 
 
 def _version(address: str) -> int:

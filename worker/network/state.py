@@ -41,6 +41,13 @@ class KnownNetwork:
         """Return the containers that receive new connections to the service."""
         return self._backends.get(service_id, ())
 
+    def old_backends(self, service: NetworkService) -> Sequence[NetworkPeer]:
+        """Return the containers that receive new connections from the service's old clients."""
+        if not service.old_clients:
+            return ()
+        own = [peer for peer in self.peers.values() if peer.service_id == service.service_id]
+        return [peer for peer in own if peer.serves_old_clients]
+
     def as_object(self) -> Network:
         """Return the network as a `Network`, without the version and other fields that only managers use."""
         settings = self.settings

@@ -330,7 +330,7 @@ async def test_task_on_a_node_that_is_down_does_not_count_as_running(pyswarm, no
     assert f"WARNING: {waits}" in (await pyswarm("service", "scale", "-d", "shop_db=1")).stderr
     deployed = await stack(pyswarm, "deploy", "--timeout", "1ms")
     assert deployed.exit == 1
-    assert f"warning: {waits}" in deployed.stdout
+    assert waits in deployed.stderr
     async with pyswarm.on_a_terminal("service", "update", "--force", "shop_db") as terminal:
         await terminal.shows("is on w1, which is down")
         await terminal.shows("pyswarm volume forget shop_data")

@@ -1,4 +1,4 @@
-# Node with a pool of keep-alive connections to uvicorn.
+# Node with a pool of keep-alive connections to an API on uvicorn, which has no assets.
 services:
   frontend:
     build: pool

@@ -29,6 +29,17 @@ def test_virtual_ip_without_serving_containers_leads_its_own_local_tasks_to_them
     assert found.chains["to_10.0.1.2"] == ("ip saddr 10.0.1.3 dnat ip to 10.0.1.3", "dnat ip to 10.0.1.2")
 
 
+def test_old_clients_reach_the_old_containers_while_there_are_some() -> None:
+    service = replace(DB, old_clients=("proxy", "far"))
+    clients = (peer("proxy", "10.0.1.5", service="web"), peer("far", "10.0.1.6", "there", service="web"))
+    new = peer("new", "10.0.1.3")
+    old = replace(peer("old", "10.0.1.4", serving=False), serves_old_clients=True)
+    found = rules(known(network(1, new, old, *clients, services=(service,))), HERE)
+    assert found.chains["to_10.0.1.2"] == ("ip saddr 10.0.1.5 dnat ip to 10.0.1.4", "dnat ip to 10.0.1.3")
+    found = rules(known(network(1, new, *clients, services=(service,))), HERE)
+    assert found.chains["to_10.0.1.2"] == ("dnat ip to 10.0.1.3",)
+
+
 def test_virtual_ip_forwards_to_addresses_of_the_same_ip_version() -> None:
     addresses = ("10.0.1.3", "fd00:1::3")
     both = NetworkPeer("a", addresses, HERE, "192.0.2.1", "db", serving=True)

@@ -3,15 +3,10 @@ import os
 from pathlib import Path
 
 VERSION = Path("version").read_text()
-(SCRIPT,) = Path("assets").iterdir()
 
 
 async def index(_query):
-    return f'{VERSION} <script src="/{SCRIPT}"></script>'
-
-
-async def script(_query):
-    return SCRIPT.read_text()
+    return VERSION
 
 
 async def orders(_query):
@@ -28,7 +23,7 @@ async def report(query):
     return VERSION
 
 
-pages = {"/": index, f"/{SCRIPT}": script, "/orders": orders, "/report": report}
+pages = {"/": index, "/orders": orders, "/report": report}
 
 
 async def application(scope, _receive, send):

@@ -82,6 +82,15 @@ class Site(Shop, RouterCluster):
         peers = [peers["net"] for peers in self._networks._peers.values() if "net" in peers]
         return self._images(peer.task_id for peer in peers if peer.serving and peer.service_id == self.named(name).id)
 
+    def reached_by(self, task: Task, name: str) -> list[str]:
+        """Return the images to which the service's name leads for the task."""
+        service_id = self.named(name).id
+        peers = [peers["net"] for peers in self._networks._peers.values() if "net" in peers]
+        old = [peer.task_id for peer in peers if peer.serves_old_clients and peer.service_id == service_id]
+        if old and task.id in self._networks._services[service_id]["net"].old_clients:
+            return self._images(old)
+        return self.of_name(name)
+
     def _images(self, task_ids) -> list[str]:
         return sorted(self.follower.task(task_id).spec.container.image for task_id in task_ids)
 

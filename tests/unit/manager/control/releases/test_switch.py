@@ -104,6 +104,20 @@ def test_three_dependent_services_take_one_watch_and_revert_together():
     assert [site.serving(name) for name in "abc"] == tasks
 
 
+def test_old_proxy_keeps_its_old_backend_and_other_clients_get_the_new_one():
+    site = Site()
+    site.deploy(app("back", "back:1"), app("proxy", "proxy:1", needs="back"), app("other", "other:1", needs="back"))
+    (old_proxy,) = site.running(site.named("proxy").id)
+    (other,) = site.running(site.named("other").id)
+    relabelled = app("other", "other:1", needs="back", labels={"team": "shop"})
+    site.send(app("back", "back:2"), app("proxy", "slow:10", needs="back"), relabelled)
+    site.run(5)
+    assert site.reached_by(old_proxy, "back") == ["back:1"]
+    assert site.reached_by(other, "back") == ["back:2"]
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.reached_by(old_proxy, "back") == ["back:2"]
+
+
 def test_listening_service_without_a_named_port_overlaps_only_in_a_release():
     def back(image: str):
         return app("back", image, labels={ready.LABEL: ""}, update=UpdateConfig(monitor=20 * SECOND))

@@ -3,9 +3,8 @@
 The time to process an event of one task must not depend on the number of replicas.
 """
 
-from collections import OrderedDict
-from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
 from heapq import heappop, heappush
 from itertools import chain
 
@@ -25,6 +24,7 @@ from core.model import (
 from core.units import format_duration
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace, may_still_run
+from manager.orchestrator.slot_states import Phase, SlotState, SlotTable, Trait
 from manager.orchestrator.update_status import early_end, state_of
 from manager.queries.bindings import bindings_of
 from manager.queries.nodes import is_usable, must_leave
@@ -32,7 +32,6 @@ from manager.queries.sidecars import sidecars_run, tasks_beside
 from manager.queries.tasks import ended_by_itself, is_dirty, is_live, is_wanted, newest, run_time, want, was_placed
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import Slot, Transaction
-from manager.state.worklist import Timers
 
 DEFAULT_MONITOR = 5 * SECOND
 GROUP_DELAY = 3 * SECOND
@@ -42,70 +41,66 @@ PLACEMENT_LIMIT = 600 * SECOND
 """A new task that has found no node for this time counts as failed."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Check:
+    """The inputs of one check of a slot."""
+
+    tx: Transaction
+    service: Service
+    config: UpdateConfig
+    now: int
+    slot: Slot
+    tasks: Sequence[Task]
+    live: Sequence[Task]
+    former: Task | None
+    """The newest task with another spec version than the update's."""
+
+    @property
+    def is_rollback(self) -> bool:
+        return state_of(self.service) is UpdateState.ROLLBACK_STARTED
+
+    def has_node_that(self, test: Callable[[Node | None], bool]) -> bool:
+        """Return whether the slot is a node of a global service, and this node passes `test`."""
+        return isinstance(self.slot, str) and test(self.tx.node(self.slot))
+
+
 class Rollout:
     """The update of one service to one spec version.
 
-    A slot is in at most one of these states: `dirty`, `starting`, `delayed`, `monitored` or `disconnected`. The
-    parameter `starting` contains slots in which an earlier, unfinished update has started a task.
+    The parameter `starting` contains slots in which an earlier, unfinished update has started a task.
     """
 
     def __init__(self, version: int, starting: Iterable[Slot] = ()) -> None:
         self.version = version
-        # An OrderedDict finds its first key quickly, even after many deletions.
-        self.dirty: OrderedDict[Slot, None] = OrderedDict()
-        """Slots whose task has to be replaced."""
-        self._unsettled: OrderedDict[Slot, None] = OrderedDict()
-        """The dirty slots whose task is still starting."""
-        self.starting = set(starting)
-        """Slots whose new task does not run yet."""
-        self.overlapping: set[Slot] = set()
-        """The starting slots that keep their old task until the new task runs."""
-        self.retried: set[Slot] = set()
-        """The starting slots whose old task had ended, and would have been replaced even without an update."""
-        self.delayed: set[Slot] = set()
-        """Slots that were updated and wait for the end of the configured delay, or whose failed task may not be
-        replaced yet."""
-        self.monitored: set[Slot] = set()
-        """Slots whose delay is over, but whose new task is still monitored for failures."""
-        self.disconnected: set[Slot] = set()
-        """Slots of a global service whose node has not connected to the new leader yet."""
-        self.timers: Timers[Slot] = Timers()
-        """When to check each slot again."""
-        self.waiting: dict[Slot, Task] = {}
-        """New tasks that no node can take."""
-        self._unplaceable: dict[Slot, Task] = {}
-        """The waiting tasks in slots whose old task has ended."""
+        self.slots = SlotTable()
+        self._included: set[Slot] = set()
+        """All slots that this update has replaced or has to replace."""
         self._unplaced_before: set[Slot] = set()
         """Slots whose task had no node before the update."""
-        self._still_unplaced: set[Slot] = set()
-        """The slots of `_unplaced_before` whose task is up to date, but still has no node."""
-        self._excused: set[Slot] = set()
-        """Slots that the update no longer waits for, although their new task has no node."""
-        self._overdue: set[Slot] = set()
-        """Starting slots whose new task has had no node for PLACEMENT_LIMIT."""
         self._updated: set[Slot] = set()
         """Slots whose delay and monitoring are over."""
         self._since: dict[Slot, tuple[str, int]] = {}
         """Maps slots to the new task's id, and the time (ns) when this task was first seen running."""
-        self._slots: set[Slot] = set(self.starting)
-        """All slots that this update has replaced or has to replace."""
         self._failed: dict[Slot, str] = {}
         """Maps failed slots to messages."""
+        for slot in starting:
+            self._included.add(slot)
+            self.begin(slot)
+
+    @property
+    def dirty(self) -> Collection[Slot]:
+        return self.slots.having(Phase.DIRTY)
 
     @property
     def done(self) -> bool:
-        return not (self.dirty or self.starting or self.delayed or self.monitored or self.disconnected)
-
-    @property
-    def _allowed_unplaced(self) -> int:
-        """How many new tasks may have no node. An update must not increase the number of tasks without a node."""
-        return len(self._unplaced_before) - len(self._still_unplaced)
+        return not self.slots.count(Phase.DIRTY, Phase.STARTING, Phase.DELAYED, Phase.MONITORED, Phase.DISCONNECTED)
 
     def capacity(self, config: UpdateConfig) -> int:
         """Return how many more slots may be updated now."""
         if config.parallelism == 0:
             return len(self.dirty)
-        return max(0, config.parallelism + len(self._overdue) - len(self.starting) - len(self.delayed))
+        busy = self.slots.count(Phase.STARTING, Phase.DELAYED) - self.slots.count(Trait.OVERDUE)
+        return max(0, config.parallelism - busy)
 
     def next_exchange(self, tx: Transaction, service: Service, config: UpdateConfig) -> Slot | None:
         """Return a slot that may be updated although `capacity` is 0.
@@ -113,14 +108,16 @@ class Rollout:
         The number of running tasks must not decrease. So return a slot whose old task has no node. Or return a slot
         whose old task blocks a new task of another slot: when the old task stops, that new task can run instead.
         """
-        spared = min(len(self._unplaceable), self._allowed_unplaced - len(self._excused))
-        busy = len(self.starting) + len(self.delayed) - spared
+        spared = min(self.slots.count(Trait.UNPLACEABLE), self._allowed_unplaced())
+        busy = self.slots.count(Phase.STARTING, Phase.DELAYED) - spared
         if config.order is UpdateOrder.START_FIRST or spared <= 0 or busy >= config.parallelism:
             return None
-        anywhere = replace(next(iter(self._unplaceable.values())), node_id="")
+        blocked = self.slots.first_waiting_task(Trait.UNPLACEABLE)
+        assert blocked is not None
+        anywhere = replace(blocked, node_id="")
         is_bound = bool(bindings_of(tx, service, anywhere.slot))  # then it cannot run in the place of another task
         seen = set()
-        for slot in chain(self._unsettled, self.dirty):
+        for slot in chain(self.slots.having(Trait.UNSETTLED), self.dirty):
             for old in filter(is_live, tx.tasks_of_slot(service.id, slot)):
                 if not was_placed(old):
                     return slot
@@ -132,176 +129,160 @@ class Rollout:
 
     def next_dirty(self) -> Slot:
         """Return the next slot to replace. Slots whose task is still starting come first."""
-        return next(iter(self._unsettled or self.dirty))
+        return next(iter(self.slots.having(Trait.UNSETTLED) or self.dirty))
 
     def failure(self, config: UpdateConfig) -> str | None:
         """Return the last failure if more slots have failed than the configuration allows."""
-        if len(self._failed) <= config.max_failure_ratio * len(self._slots):
+        if len(self._failed) <= config.max_failure_ratio * len(self._included):
             return None
         return next(reversed(self._failed.values()))
 
+    def begin(self, slot: Slot) -> None:
+        self.slots.put(slot, SlotState(Phase.STARTING))
+
     def update(self, tx: Transaction, service: Service, slot: Slot, config: UpdateConfig, now: int) -> None:
         """Determine the slot's state. Keep only one new task, and stop the old task when the new task runs."""
-        was_starting = slot in self.starting
-        self._reset(slot)
+        was_starting = slot in self.slots.having(Phase.STARTING)
+        self.slots.remove(slot)
         tasks = tx.tasks_of_slot(service.id, slot)
         if tasks and waits_for_slot(tasks[-1]):
             return  # manager.orchestrator.ordered keeps the task up to date
-        former = newest(task for task in tasks if task.spec_version != self.version)
-        if not any(map(is_wanted, tasks)):
-            self._unplaced_before.discard(slot)  # the slot was removed, or its node was lost
-        elif former is not None and not was_placed(former):
-            self._unplaced_before.add(slot)
-        replaced = len(tasks) > 1 and self._has_been_updated(tx, service, tasks)
-        if replaced or slot in self._slots:
-            self._slots.add(slot)
-            self._check_failure(tx, service, slot, tasks, _monitor(config), now)
         live = [task for task in tasks if is_live(task)]
-        node_lost = isinstance(slot, str) and must_leave(tx.node(slot))
-        if not live or node_lost:
-            # The orchestrators handle empty slots and lost nodes.
-            if state_of(service) is UpdateState.ROLLBACK_STARTED and not node_lost and any(map(is_wanted, tasks)):
-                self.starting.add(slot)  # a rollback ends only when all slots run
-            return
-        disconnected = isinstance(slot, str) and _is_disconnected(tx.node(slot))
-        node_unusable = isinstance(slot, str) and not is_usable(tx.node(slot))
-        current = [task for task in live if not is_dirty(tx, task, service)]
-        if len(current) < len(live) and _needs_old_task_stopped(current, config):
-            current = []
-        if not current:
-            self._slots.add(slot)
-            is_starting = not all(_is_up(tx, task, has_rival=False) for task in live)
-            if disconnected:
-                (self.starting if is_starting else self.disconnected).add(slot)
-            elif not node_unusable and not self._wait_until(
-                slot, _retry_time(tx, service, tasks, now), now, self.delayed
-            ):
-                self.dirty[slot] = None
-                if is_starting:
-                    self._unsettled[slot] = None
-            return
-        was_replaced = was_starting or replaced
-        running = next((task for task in current if _is_up(tx, task, has_rival=len(live) > 1)), None)
-        for task in current:
-            if task is not (running or current[0]):
-                want(tx, task, TaskState.SHUTDOWN)
-        if running is None:
-            if len(live) > len(current):
-                self.overlapping.add(slot)
-            is_new = was_replaced or slot in self.overlapping or state_of(service) is UpdateState.ROLLBACK_STARTED
-            lacks_node = all(task.status.state < TaskState.ASSIGNED for task in current)
-            if is_new and not (lacks_node and node_unusable and not disconnected):
-                self.starting.add(slot)
-                if self._is_retried(tx, service, tasks, now):
-                    self.retried.add(slot)
-                self._check_placement(tx, service, slot, tasks, now)
-            elif lacks_node and slot in self._unplaced_before:
-                self._still_unplaced.add(slot)
-            return
-        for task in live:
-            if task not in current:
-                want(tx, task, TaskState.SHUTDOWN)
-        if was_replaced and slot not in self._updated:
-            sidecars = list(filter(is_live, tasks_beside(tx, running)))
-            started = self._running_since(slot, (running, *sidecars), now)
-            delay = max(config.delay, min(GROUP_DELAY, _monitor(config))) if sidecars else config.delay
-            if not self._wait_until(slot, started + delay, now, self.delayed) and not self._wait_until(
-                slot, started + _monitor(config), now, self.monitored
-            ):
-                self._updated.add(slot)
-
-    def begin(self, slot: Slot) -> None:
-        self._reset(slot)
-        self.starting.add(slot)
-
-    def _has_been_updated(self, tx: Transaction, service: Service, tasks: Sequence[Task]) -> bool:
-        """Return whether this update, or an earlier one that it continues, has replaced a task."""
-        if any(task.spec_version == self.version for task in tasks):
-            return True
-        return any(not is_live(task) and is_dirty(tx, task, service) for task in tasks)
-
-    def _is_retried(self, tx: Transaction, service: Service, tasks: Sequence[Task], now: int) -> bool:
         former = newest(task for task in tasks if task.spec_version != self.version)
-        return (
-            former is not None
-            and former.desired_state < TaskState.REMOVE
-            and ended_by_itself(former)
-            and is_dirty(tx, former, service)
-            and may_replace(tx, service, former, now)
-        )
+        check = _Check(tx, service, config, now, slot, tasks, live, former)
+        self._record_former_placement(check)
+        is_replaced = self._has_replaced_task(check)
+        if is_replaced:
+            self._included.add(slot)
+        if slot in self._included:
+            self._record_failure(check)
+        self.slots.put(slot, self._next_state(check, is_replaced or was_starting))
 
-    def _running_since(self, slot: Slot, group: Sequence[Task], now: int) -> int:
-        """`group` is the new task, followed by its sidecars."""
-        known = self._since.get(slot)
-        if known is None or known[0] != group[0].id:
-            known = self._since[slot] = (group[0].id, max(task.meta.updated_at or now for task in group))
-        return known[1]
+    def _allowed_unplaced(self) -> int:
+        """Return how many more new tasks may lack a node. An update must not raise the number of such tasks."""
+        return len(self._unplaced_before) - self.slots.count(Phase.STILL_UNPLACED, Phase.EXCUSED)
 
-    def _check_failure(
-        self, tx: Transaction, service: Service, slot: Slot, tasks: Sequence[Task], monitor: int, now: int
-    ) -> None:
-        """Record a failure if a task of this update did not start, or ended within `monitor` (ns) after its start.
+    def _record_former_placement(self, check: _Check) -> None:
+        if not any(map(is_wanted, check.tasks)):
+            self._unplaced_before.discard(check.slot)  # the slot was removed, or its node was lost
+        elif check.former is not None and not was_placed(check.former):
+            self._unplaced_before.add(check.slot)
 
-        The failures of its sidecars count too.
-        """
-        if slot in self._failed:
+    def _has_replaced_task(self, check: _Check) -> bool:
+        """Return whether this update, or an earlier one that it continues, has replaced a task of the slot."""
+        if len(check.tasks) <= 1:
+            return False
+        if any(task.spec_version == self.version for task in check.tasks):
+            return True
+        return any(not is_live(task) and is_dirty(check.tx, task, check.service) for task in check.tasks)
+
+    def _record_failure(self, check: _Check) -> None:
+        if check.slot in self._failed:
             return
-        for task in tasks:
-            if task.spec_version == self.version and ended_by_itself(task) and run_time(task.status) <= monitor:
-                if _has_completed_as_meant(tx, service, task, tasks, now):
-                    continue
-                self._failed[slot] = early_end(task)
-                return
-            for sidecar in tasks_beside(tx, task):
-                is_early = ended_by_itself(sidecar) and run_time(sidecar.status) <= monitor
-                if is_early and (task.spec_version == self.version or _is_adopted(tx, service, task, sidecar)):
-                    self._failed[slot] = early_end(sidecar)
-                    return
+        failed = _failed_task(check, self.version)
+        if failed is not None:
+            self._failed[check.slot] = early_end(failed)
 
-    def _check_placement(self, tx: Transaction, service: Service, slot: Slot, tasks: Sequence[Task], now: int) -> None:
-        """Record a new task that no node can take.
+    def _next_state(self, check: _Check, was_replaced: bool) -> SlotState:
+        # The orchestrators handle lost nodes and empty slots.
+        if check.has_node_that(must_leave):
+            return SlotState()
+        if not check.live:
+            if check.is_rollback and any(map(is_wanted, check.tasks)):
+                return SlotState(Phase.STARTING)  # a rollback ends only when all slots run
+            return SlotState()
+        current = _current_tasks(check)
+        if not current:
+            self._included.add(check.slot)
+            return self._with_outdated_task(check)
+        has_rival = len(check.live) > 1
+        running = next((task for task in current if _is_up(check.tx, task, has_rival)), None)
+        _stop_all_but(check.tx, current, [running or current[0]])
+        if running is None:
+            return self._while_starting(check, current, was_replaced)
+        _stop_all_but(check.tx, check.live, current)
+        if was_replaced and check.slot not in self._updated:
+            return self._while_running(check, running)
+        return SlotState()
+
+    def _with_outdated_task(self, check: _Check) -> SlotState:
+        is_up = all(_is_up(check.tx, task, has_rival=False) for task in check.live)
+        if check.has_node_that(_is_disconnected):
+            return SlotState(Phase.DISCONNECTED if is_up else Phase.STARTING)
+        if check.has_node_that(_is_unusable):
+            return SlotState()
+        retry_at = _retry_time(check)
+        if check.now < retry_at:
+            return SlotState(Phase.DELAYED, check_at=retry_at)
+        if is_up:
+            return SlotState(Phase.DIRTY)
+        return SlotState(Phase.DIRTY, {Trait.UNSETTLED})
+
+    def _while_starting(self, check: _Check, current: Sequence[Task], was_replaced: bool) -> SlotState:
+        """Return the state of a slot whose `current` tasks are up to date, but do not run yet."""
+        state = SlotState()
+        overlaps = len(check.live) > len(current)
+        if overlaps:
+            state.traits.add(Trait.OVERLAPPING)
+        is_new = was_replaced or overlaps or check.is_rollback
+        lacks_node = all(task.status.state < TaskState.ASSIGNED for task in current)
+        is_skipped = lacks_node and check.has_node_that(_is_unusable) and not check.has_node_that(_is_disconnected)
+        if is_new and not is_skipped:
+            state.phase = Phase.STARTING
+            if _is_retried(check):
+                state.traits.add(Trait.RETRIED)
+            return self._with_placement(check, state)
+        if lacks_node and check.slot in self._unplaced_before:
+            state.phase = Phase.STILL_UNPLACED
+        return state
+
+    def _with_placement(self, check: _Check, state: SlotState) -> SlotState:
+        """Return the `state` of a starting slot, with what follows if no node can take its new task.
 
         The old task may use resources that the new task needs. So PLACEMENT_LIMIT begins when the old task has ended.
         """
-        task = next((task for task in tasks if is_live(task) and _is_unplaced(task)), None)
+        task = next(filter(_is_unplaced, check.live), None)
         if task is None:
-            return
-        self.waiting[slot] = task
-        others = [other for other in tasks if not is_live(other)]
-        if any(may_still_run(tx, other) for other in others):
-            return
-        self._unplaceable[slot] = task
-        started = service.update_status.started_at if service.update_status else now
-        since = max(started, task.meta.created_at or now, *(other.meta.updated_at for other in others))
-        if self._wait_until(slot, since + PLACEMENT_LIMIT, now, self.starting):
-            return
-        if len(self._excused) < self._allowed_unplaced and (self.delayed or self.monitored or self._updated):
-            self._reset(slot)
-            self._excused.add(slot)
-        else:
-            self._overdue.add(slot)
-            limit = format_duration(PLACEMENT_LIMIT)
-            self._failed[slot] = f"because task {task.id} has found no node for {limit}: {task.status.err}"
+            return state
+        state.waiting_task = task
+        state.traits.add(Trait.WAITING)
+        ended = [other for other in check.tasks if not is_live(other)]
+        if any(may_still_run(check.tx, other) for other in ended):
+            return state
+        state.traits.add(Trait.UNPLACEABLE)
+        deadline = _unplaceable_since(check, task, ended) + PLACEMENT_LIMIT
+        if check.now < deadline:
+            state.check_at = deadline
+            return state
+        has_run_elsewhere = self._updated or self.slots.count(Phase.DELAYED, Phase.MONITORED)
+        if has_run_elsewhere and self._allowed_unplaced() > 0:
+            return SlotState(Phase.EXCUSED)
+        state.traits.add(Trait.OVERDUE)
+        limit = format_duration(PLACEMENT_LIMIT)
+        self._failed[check.slot] = f"because task {task.id} has found no node for {limit}: {task.status.err}"
+        return state
 
-    def _wait_until(self, slot: Slot, until: int, now: int, waiting: set[Slot]) -> bool:
-        """If the time `until` (ns) is in the future, add the slot to `waiting` and return True."""
-        if until <= now:
-            return False
-        waiting.add(slot)
-        self.timers.set(slot, until)
-        return True
+    def _while_running(self, check: _Check, task: Task) -> SlotState:
+        """Return the state of a slot whose new `task` runs."""
+        sidecars = list(filter(is_live, tasks_beside(check.tx, task)))
+        started = self._running_since(check, task, sidecars)
+        monitor = _monitor(check.config)
+        delay = check.config.delay
+        if sidecars:
+            delay = max(delay, min(GROUP_DELAY, monitor))
+        if check.now < started + delay:
+            return SlotState(Phase.DELAYED, check_at=started + delay)
+        if check.now < started + monitor:
+            return SlotState(Phase.MONITORED, check_at=started + monitor)
+        self._updated.add(check.slot)
+        return SlotState()
 
-    def _reset(self, slot: Slot) -> None:
-        self.dirty.pop(slot, None)
-        self._unsettled.pop(slot, None)
-        self.waiting.pop(slot, None)
-        self._unplaceable.pop(slot, None)
-        self.timers.clear(slot)
-        for slots in (self.starting, self.overlapping, self.retried, self.delayed, self.monitored, self.disconnected):
-            slots.discard(slot)
-        self._overdue.discard(slot)
-        self._excused.discard(slot)
-        self._still_unplaced.discard(slot)
+    def _running_since(self, check: _Check, task: Task, sidecars: Sequence[Task]) -> int:
+        known_id, since = self._since.get(check.slot, ("", 0))
+        if known_id != task.id:
+            since = max(member.meta.updated_at or check.now for member in (task, *sidecars))
+            self._since[check.slot] = (task.id, since)
+        return since
 
 
 class OrderedRollout(Rollout):
@@ -317,22 +298,80 @@ class OrderedRollout(Rollout):
         """The negated numbers of the dirty slots, and of slots that were dirty."""
 
     def capacity(self, config: UpdateConfig) -> int:
-        return 0 if self._unsettled else super().capacity(replace(config, parallelism=1))
+        if self.slots.count(Trait.UNSETTLED):
+            return 0
+        return super().capacity(replace(config, parallelism=1))
 
     def next_exchange(self, tx: Transaction, service: Service, config: UpdateConfig) -> Slot | None:
-        return next(iter(self._unsettled), None)
+        return next(iter(self.slots.having(Trait.UNSETTLED)), None)
 
     def next_dirty(self) -> Slot:
         while -self._heap[0] not in self.dirty:
             heappop(self._heap)
         return -self._heap[0]
 
-    def update(self, tx: Transaction, service: Service, slot: Slot, config: UpdateConfig, now: int) -> None:
-        super().update(tx, service, slot, config, now)
-        if slot in self.dirty:
-            heappush(self._heap, -int(slot))
-            if not any(is_live(task) and may_still_run(tx, task) for task in tx.tasks_of_slot(service.id, slot)):
-                self._unsettled[slot] = None  # its task waits for a node that is down
+    def _with_outdated_task(self, check: _Check) -> SlotState:
+        state = super()._with_outdated_task(check)
+        if state.phase is Phase.DIRTY:
+            heappush(self._heap, -int(check.slot))
+            if not any(may_still_run(check.tx, task) for task in check.live):
+                state.traits.add(Trait.UNSETTLED)  # its task waits for a node that is down
+        return state
+
+
+def _current_tasks(check: _Check) -> list[Task]:
+    """Return the live tasks that are up to date; none if the slot's old task has to stop before they can run.
+
+    If the order was start-first before and is stop-first now, a new task can already exist and wait for resources that
+    the old task still uses.
+    """
+    current = [task for task in check.live if not is_dirty(check.tx, task, check.service)]
+    must_stop_old_task = len(current) < len(check.live) and check.config.order is UpdateOrder.STOP_FIRST
+    if must_stop_old_task and all(task.status.state < TaskState.RUNNING for task in current):
+        return []
+    return current
+
+
+def _stop_all_but(tx: Transaction, tasks: Iterable[Task], kept: Iterable[Task]) -> None:
+    kept_ids = {task.id for task in kept}
+    for task in tasks:
+        if task.id not in kept_ids:
+            want(tx, task, TaskState.SHUTDOWN)
+
+
+def _failed_task(check: _Check, version: int) -> Task | None:
+    """Return a task of the update to `version` that did not start or has ended early, or such a sidecar."""
+    monitor = _monitor(check.config)
+    for task in check.tasks:
+        is_own = task.spec_version == version
+        if is_own and _has_ended_within(task, monitor):
+            if _has_completed_as_meant(check.tx, check.service, task, check.tasks, check.now):
+                continue
+            return task
+        for sidecar in tasks_beside(check.tx, task):
+            if _has_ended_within(sidecar, monitor) and (is_own or _is_adopted(check.tx, check.service, task, sidecar)):
+                return sidecar
+    return None
+
+
+def _has_ended_within(task: Task, duration: int) -> bool:
+    return ended_by_itself(task) and run_time(task.status) <= duration
+
+
+def _is_retried(check: _Check) -> bool:
+    former = check.former
+    if former is None or former.desired_state >= TaskState.REMOVE or not ended_by_itself(former):
+        return False
+    return is_dirty(check.tx, former, check.service) and may_replace(check.tx, check.service, former, check.now)
+
+
+def _unplaceable_since(check: _Check, task: Task, ended: Iterable[Task]) -> int:
+    """Return the latest of these times (ns): the update's start, the task's creation, the ends of earlier tasks."""
+    status = check.service.update_status
+    times = [other.meta.updated_at for other in ended]
+    times.append(task.meta.created_at or check.now)
+    times.append(status.started_at if status else check.now)
+    return max(times)
 
 
 def _is_up(tx: Transaction, task: Task, has_rival: bool) -> bool:
@@ -342,7 +381,8 @@ def _is_up(tx: Transaction, task: Task, has_rival: bool) -> bool:
     """
     if task.status.state is not TaskState.RUNNING:
         return False
-    if not (sidecars := tasks_beside(tx, task)):
+    sidecars = tasks_beside(tx, task)
+    if not sidecars:
         return True
     if has_rival:
         return sidecars_run(tx, task)
@@ -367,34 +407,32 @@ def _has_completed_as_meant(tx: Transaction, service: Service, task: Task, slot:
     if task.status.state is not TaskState.COMPLETE or may_replace(tx, service, task, now):
         return False
     earlier = newest(other for other in slot if other.spec_version != task.spec_version)
+    if earlier is not None and earlier.status.state is TaskState.COMPLETE:
+        return True
     awaited = (service.spec.name.lower(), DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY)
-    return (earlier is not None and earlier.status.state is TaskState.COMPLETE) or any(
-        (item.service.lower(), item.condition) == awaited for other in tx.services() for item in other.spec.depends_on
-    )
+    dependencies = (item for other in tx.services() for item in other.spec.depends_on)
+    return any((item.service.lower(), item.condition) == awaited for item in dependencies)
 
 
 def has_succeeded_after_pause(tx: Transaction, service_id: str, now: int) -> bool:
     """Return whether a failed try has paused the update of a service that runs once, and later tries have completed."""
     service = tx.service(service_id)
-    if service is None or state_of(service) is not UpdateState.PAUSED or not (slots := tx.slots(service_id)):
+    if service is None or state_of(service) is not UpdateState.PAUSED:
         return False
-    return all(
-        any(not is_dirty(tx, task, service) and _has_completed_as_meant(tx, service, task, slot, now) for task in slot)
-        for slot in slots.values()
-    )
+    slots = tx.slots(service_id)
+    for tasks in slots.values():
+        current = (task for task in tasks if not is_dirty(tx, task, service))
+        if not any(_has_completed_as_meant(tx, service, task, tasks, now) for task in current):
+            return False
+    return bool(slots)
 
 
 def _is_disconnected(node: Node | None) -> bool:
     return node is not None and node.status.state is NodeState.UNKNOWN and node.spec.availability is Availability.ACTIVE
 
 
-def _needs_old_task_stopped(current: Sequence[Task], config: UpdateConfig) -> bool:
-    """Return whether the old task has to stop before a new task can run.
-
-    If the order was start-first before and is stop-first now, a new task can already exist and wait for resources that
-    the old task still uses.
-    """
-    return config.order is UpdateOrder.STOP_FIRST and all(task.status.state < TaskState.RUNNING for task in current)
+def _is_unusable(node: Node | None) -> bool:
+    return not is_usable(node)
 
 
 def _is_unplaced(task: Task) -> bool:
@@ -406,13 +444,10 @@ def _monitor(config: UpdateConfig) -> int:
     return max(config.delay, config.monitor or DEFAULT_MONITOR)
 
 
-def _retry_time(tx: Transaction, service: Service, tasks: Sequence[Task], now: int) -> int:
+def _retry_time(check: _Check) -> int:
     """Return when (ns) a failed new task may be replaced."""
-    return max(
-        (
-            (task.meta.updated_at or now) + delay_of(service)
-            for task in tasks
-            if ended_by_itself(task) and task.spec_version == service.spec_version
-        ),
-        default=now,
-    )
+    version = check.service.spec_version
+    failed = [task for task in check.tasks if ended_by_itself(task) and task.spec_version == version]
+    if not failed:
+        return check.now
+    return max(task.meta.updated_at or check.now for task in failed) + delay_of(check.service)

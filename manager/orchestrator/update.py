@@ -21,6 +21,7 @@ from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.rollout import OrderedRollout, Rollout, has_succeeded_after_pause
 from manager.orchestrator.sidecar_updates import include_sidecars
+from manager.orchestrator.slot_states import Phase, Trait
 from manager.orchestrator.update_status import (
     HALTED,
     ROLLING,
@@ -85,7 +86,8 @@ class UpdateSupervisor:
             self._advance(tx, self._changed.pop(), begin + MAX_WRITES, now)
         if self._services or self._unscanned or self._changed:
             return now
-        return min((time for rollout in self._rollouts.values() if (time := rollout.timers.next)), default=None)
+        times = (rollout.slots.timers.next for rollout in self._rollouts.values())
+        return min(filter(None, times), default=None)
 
     def _observe(self, tx: Transaction, event: Event, now: int) -> None:
         item = event.object
@@ -137,7 +139,7 @@ class UpdateSupervisor:
 
     def _check_timers(self, tx: Transaction, now: int) -> None:
         for service_id, rollout in list(self._rollouts.items()):
-            for slot in rollout.timers.take_due(now):
+            for slot in rollout.slots.timers.take_due(now):
                 self._update_slot(tx, service_id, slot, now)
 
     def _update_slot(self, tx: Transaction, service_id: str, slot: Slot, now: int) -> None:
@@ -173,7 +175,8 @@ class UpdateSupervisor:
         former = self._rollouts.get(service_id)
         downwards = is_ordered(service.spec) and state_of(service) is not UpdateState.ROLLBACK_STARTED
         kind = OrderedRollout if downwards else Rollout
-        self._rollouts[service_id] = kind(service.spec_version, former.starting if former else ())
+        starting = former.slots.having(Phase.STARTING) if former else ()
+        self._rollouts[service_id] = kind(service.spec_version, starting)
         self._unscanned.extend((service_id, slot) for slot in tx.slots(service_id))
         self._changed.add(service_id)
 
@@ -185,9 +188,10 @@ class UpdateSupervisor:
         state, config = state_of(service), config_of(tx, service)
         rolling = state in ROLLING
         failed = rollout.failure(config) if rolling and config.failure_action is not FailureAction.CONTINUE else None
-        if state in HALTED and rollout.overlapping:
+        overlaps = rollout.slots.count(Trait.OVERLAPPING) > 0
+        if state in HALTED and overlaps:
             return  # the rollout still has to stop old tasks once their replacements run
-        begins = rollout.dirty or rollout.overlapping or (rollout.retried and state is UpdateState.UNKNOWN)
+        begins = rollout.dirty or overlaps or (rollout.slots.count(Trait.RETRIED) and state is UpdateState.UNKNOWN)
         if state in HALTED or not (rolling or begins):
             if has_succeeded_after_pause(tx, service_id, now):
                 finish(tx, service, now)
@@ -232,7 +236,7 @@ class UpdateSupervisor:
 
 
 def _waiting_reason(rollout: Rollout) -> str:
-    task = next(iter(rollout.waiting.values()), None)
+    task = rollout.slots.first_waiting_task(Trait.WAITING)
     return f"{task.id} waits: {task.status.err}" if task is not None else ""
 
 

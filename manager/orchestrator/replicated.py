@@ -11,6 +11,7 @@ from core.model import Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
 from manager.orchestrator.restart import is_filled, replace_task, restart
 from manager.queries.bindings import can_bind, has_slot_volumes, must_be_replaced, own_slots
+from manager.queries.clients import is_switching
 from manager.queries.nodes import must_leave, node_changed
 from manager.queries.sidecars import is_sidecar, members_of
 from manager.queries.tasks import (
@@ -164,7 +165,10 @@ class ReplicatedOrchestrator:
                     desired = TaskState.READY if tasks else TaskState.RUNNING
                     tx.create(in_turn(tx, service, new_task(service, slot, "", self._ids, now, desired), tasks))
             elif plan.surplus:
-                for task in tx.tasks_of_slot(service_id, plan.surplus.popleft()):
+                tasks = tx.tasks_of_slot(service_id, plan.surplus.popleft())
+                if is_switching(service):  # the switch chooses which of its new tasks stay
+                    tasks = _old(tasks)
+                for task in tasks:
                     want(tx, task, TaskState.REMOVE)
             else:
                 break

@@ -9,13 +9,15 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import CanaryStatus, Service, ServiceSpec, TaskState, UpdateOrder, UpdateState, UpdateStatus
+from core.model import CanaryStatus, Service, ServiceSpec, Task, TaskState, UpdateOrder, UpdateState, UpdateStatus
 from core.settings.routes import PREFIX
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import config_of, roll_back
+from manager.queries.clients import is_switching
 from manager.queries.releases import has_same_settings
 from manager.queries.route_owners import route_conflict
 from manager.queries.tasks import is_live, is_running, is_wanted, new_task, replaces_tasks, want
+from manager.routing.servers import is_healthy
 from manager.state.store import Transaction, View
 
 
@@ -73,14 +75,13 @@ def promote(tx: Transaction, service: Service, reason: str, now: int) -> None:
     """
     starts_first = config_of(tx, service).order is UpdateOrder.START_FIRST
     for task in [task for task in tx.tasks_of_service(service.id) if task.is_canary and is_wanted(task)]:
-        runs = is_running(tx, task)
-        if not (runs or starts_first):
+        if is_running(tx, task):
+            _take_slot(tx, task)
+        elif starts_first:
+            tx.change(task, is_canary=False)
+        else:
             # With stop-first, the rolling update would stop the old tasks of all such slots at once.
             want(tx, task, TaskState.SHUTDOWN)
-            continue
-        for old in [old for old in tx.tasks_of_slot(service.id, task.slot) if runs and not old.is_canary]:
-            want(tx, old, TaskState.SHUTDOWN)
-        tx.change(task, is_canary=False)
     continue_rolling(tx, service, reason, now)
 
 
@@ -110,8 +111,27 @@ def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
 
 
 def stop_canaries(tx: Transaction, service: Service) -> None:
-    for task in [task for task in tx.tasks_of_service(service.id) if task.is_canary]:
-        want(tx, task, TaskState.SHUTDOWN)
+    """Stop the canaries, unless they are the only healthy tasks of a switch.
+
+    Those become ordinary tasks, and serve until a rolling update has replaced them.
+    """
+    tasks = list(tx.tasks_of_service(service.id))
+    has_old_tasks = not is_switching(service) or any(is_healthy(tx, task) for task in tasks if not task.is_canary)
+    for task in tasks:
+        if not task.is_canary:
+            continue
+        if has_old_tasks or not is_healthy(tx, task):
+            want(tx, task, TaskState.SHUTDOWN)
+        else:
+            _take_slot(tx, task)
+
+
+def _take_slot(tx: Transaction, canary: Task) -> None:
+    """Turn a canary into an ordinary task, and stop the old tasks of its slot."""
+    for task in list(tx.tasks_of_slot(canary.service_id, canary.slot)):
+        if not task.is_canary:
+            want(tx, task, TaskState.SHUTDOWN)
+    tx.change(canary, is_canary=False)
 
 
 def start_canaries(tx: Transaction, service: Service, slots: Iterable[int], ids: IdSource, now: int) -> None:

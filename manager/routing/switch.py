@@ -9,7 +9,17 @@ from itertools import chain, count, islice
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.model import CanaryStatus, FailureAction, Service, Task, TaskState, UpdateOrder, UpdateState, UpdateStatus
+from core.model import (
+    CanaryStatus,
+    FailureAction,
+    Service,
+    ServiceSpec,
+    Task,
+    TaskState,
+    UpdateOrder,
+    UpdateState,
+    UpdateStatus,
+)
 from core.settings.labels import STACK
 from core.settings.service import settings_of
 from core.settings.updates import MAX_SWITCHED
@@ -66,7 +76,7 @@ def advance_switch(tx: Transaction, service: Service, canaries: Sequence[Task], 
         progress = in_progress(service, f"clients go to the {side} tasks", now)
         tx.change(service, canary=status, update_status=progress)
     elif status.step_started_at and now >= watch_end(tx, service) and not _is_held(tx, service):
-        _retire_old_tasks(tx, service, canaries, now)
+        _retire_old_tasks(tx, service, now)
 
 
 def watch_end(view: View, service: Service) -> int:
@@ -92,8 +102,13 @@ def _may_switch(view: View, before: Service, service: Service) -> bool:
     old = old_spec(before)
     if not replaces_tasks(old.task, spec.task) or shared_change(view, old, spec):
         return False
-    has_old_tasks = any(is_live(task) and is_running(view, task) for task in view.tasks_of_service(service.id))
-    return has_old_tasks and 0 < replicas_of(service) <= MAX_SWITCHED
+    return 0 < replicas_of(service) <= MAX_SWITCHED and _runs_only(view, service, old)
+
+
+def _runs_only(view: View, service: Service, spec: ServiceSpec) -> bool:
+    """Return whether tasks of the service run, and all have `spec`. An earlier switch may have left its new tasks."""
+    running = [task for task in view.tasks_of_service(service.id) if is_live(task) and is_running(view, task)]
+    return bool(running) and not any(replaces_tasks(task.spec, spec.task) for task in running)
 
 
 def _lacks_room(canaries: Sequence[Task], now: int) -> bool:
@@ -104,7 +119,8 @@ def _lacks_room(canaries: Sequence[Task], now: int) -> bool:
 def _keep_number(tx: Transaction, service: Service, canaries: Sequence[Task], ids: IdSource, now: int) -> None:
     """Start or remove new tasks until there is one for each replica. They take the slots of the old tasks first."""
     needed = replicas_of(service)
-    for task in sorted(canaries, key=lambda task: task.slot)[needed:]:
+    healthy_first = sorted(canaries, key=lambda task: (not is_healthy(tx, task), task.slot))
+    for task in healthy_first[needed:]:
         want(tx, task, TaskState.REMOVE)
     used = {task.slot for task in tx.tasks_of_service(service.id) if is_wanted(task)}
     preferred = sorted(used - {task.slot for task in canaries})
@@ -137,9 +153,10 @@ def _is_held(view: View, service: Service) -> bool:
     return release is not None and not is_past_watch(release)
 
 
-def _retire_old_tasks(tx: Transaction, service: Service, canaries: Sequence[Task], now: int) -> None:
-    slots = {task.slot for task in canaries}
-    for task in list(tx.tasks_of_service(service.id)):
+def _retire_old_tasks(tx: Transaction, service: Service, now: int) -> None:
+    tasks = list(tx.tasks_of_service(service.id))
+    slots = {task.slot for task in tasks if task.is_canary and is_wanted(task)}
+    for task in tasks:
         if task.slot not in slots:
             want(tx, task, TaskState.REMOVE)
     promote(tx, service, "the old tasks stop", now)

@@ -4,7 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Mount, MountType, PortConfig, PublishMode, ResourceRequirements, Resources, ServiceSpec
+from core.model import (
+    Mount,
+    MountType,
+    PortConfig,
+    PublishMode,
+    ResourceRequirements,
+    Resources,
+    ServiceSpec,
+)
 from core.settings.releases import Cause, State
 from manager.diagnosis import of_service
 from tests.support.memory.releases import migration, release_of

@@ -7,7 +7,14 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.model import NodeState, ResourceRequirements, Resources, TaskState, UpdateConfig, UpdateState
+from core.model import (
+    NodeState,
+    ResourceRequirements,
+    Resources,
+    TaskState,
+    UpdateConfig,
+    UpdateState,
+)
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings import ready, updates
 from core.settings.releases import ACTIVE, Cause, Revert, State
@@ -15,7 +22,7 @@ from manager.control.releases.error_watch import excess_of_errors
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import Code, of_service
 from manager.queries.clients import drain_timeout_of
-from tests.support.memory.releases import migration, release_of, server
+from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
 from tests.unit.manager.control.releases.site import Site, app
 
 OLD, NEW = ["web:1"] * 3, ["web:2"] * 3
@@ -83,6 +90,53 @@ def test_scaling_during_the_watch_is_kept(site: Site, replicas: int):
     site.update(service.id, replace(service.spec, replicas=replicas))
     assert site.finish(2).state == State.SUCCEEDED
     assert site.running_images("web") == ["web:2"] * replicas
+
+
+def test_scaling_down_during_the_watch_keeps_a_new_task_in_a_slot_whose_old_task_goes():
+    site = Site()
+    site.deploy(web("slow:3"))
+    site.send(web("web:2"))
+    site.run(3)
+    service = site.named("web")
+    first = next(task for task in site.live(service.id) if task.slot == 1 and not task.is_canary)
+    site.report(first.id, TaskState.FAILED, 1)  # so scaling removes this slot first
+    site.seen.clear()
+    site.update(service.id, replace(service.spec, replicas=1))
+    assert versions_seen(site) == [NEW, ["web:2"]]
+
+
+def test_scaling_down_removes_the_new_tasks_first_that_are_not_ready(site: Site):
+    site.send(web("web:2"))
+    service = site.named("web")
+    (last,) = (task for task in site.live(service.id) if task.slot == 3 and task.is_canary)
+    site.report(last.id, TaskState.RUNNING)
+    site.update(service.id, replace(service.spec, replicas=1))
+    assert site.of_route() == ["web:2"]
+
+
+@pytest.mark.parametrize("end", ["cancel", "deployment", "crash"])
+def test_new_tasks_serve_until_their_replacement_if_the_old_tasks_are_gone(end: str):
+    def overlapping(image: str):
+        return web(image, 2, rollback=SAFE_UPDATE)
+
+    site = Site()
+    site.deploy(overlapping("slow:3"))
+    site.send(overlapping("web:2"))
+    site.run(3)
+    tasks = site.live(site.named("web").id)
+    for task in tasks:
+        if not task.is_canary:
+            site.report(task.id, TaskState.FAILED, 1)
+    site.seen.clear()
+    if end == "cancel":
+        site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    elif end == "deployment":
+        site.send(overlapping("slow:4"))
+    else:
+        site.report(tasks[-1].id, TaskState.FAILED, 1)
+    site.run(60)
+    assert all(versions_seen(site))
+    assert site.running_images("web") == ["slow:4" if end == "deployment" else "slow:3"] * 2
 
 
 def test_three_dependent_services_take_one_watch_and_revert_together():

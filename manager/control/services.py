@@ -29,7 +29,7 @@ from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of
-from manager.queries.handover import hands_over
+from manager.queries.handover import may_share_ports
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
 from manager.queries.tasks import want
@@ -273,8 +273,8 @@ def _check_ports(view: View, service_id: str, spec: ServiceSpec) -> None:
 def port_holders(view: View, spec: ServiceSpec, service_id: str = "") -> Iterator[tuple[Service, PortConfig]]:
     """Yield the other services that have a published port of `spec`, each with this port.
 
-    Several services may publish the same port in host mode: the scheduler places their tasks on different nodes. A
-    service that a release removes last does not count, because the release hands its ports over.
+    Several services may publish the same port in host mode: the scheduler places their tasks on different nodes. The
+    services of a rename do not count, because the release hands their ports over.
     """
     wanted = _published(spec)
     for other in view.services() if any(port.published_port for port in ports_of(spec)) else ():
@@ -282,7 +282,7 @@ def port_holders(view: View, spec: ServiceSpec, service_id: str = "") -> Iterato
         if not is_same and not is_router(other.spec.task):  # `check_routes` explains the router's ports
             for held in _ports_of(other):
                 is_taken = any(PublishMode.INGRESS in (mode, held.publish_mode) for mode in wanted.of(held.binding))
-                if is_taken and not hands_over(view, other, spec):
+                if is_taken and not may_share_ports(view, other, spec):
                     yield other, held
 
 

@@ -21,7 +21,7 @@ from manager.networks import ambiguous_names
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Severity, about, subject_of, whole_seconds
-from manager.queries.handover import common_addresses, rivals_of
+from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
@@ -92,7 +92,7 @@ def _failures(view: View, service: Service, live: Sequence[Task], now: int) -> I
 
 
 def _passive(view: View, service: Service) -> Iterator[Finding]:
-    for rival in rivals_of(view, service) if service.is_passive else ():
+    for rival in active_rivals_of(view, service):
         addresses = ", ".join(common_addresses(service.spec, rival.spec))
         message = f"{rival.spec.name} has {addresses} too, and gets the clients"
         if active_release(view, service.spec.labels[STACK]) is not None:

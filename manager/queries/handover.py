@@ -1,6 +1,6 @@
 """Finds the services of a stack that have the same route or published port, as during a rename.
 
-Of two such services, one has `Service.is_passive`, and the other gets the clients.
+One of these services gets the clients, and the others have `Service.is_passive`.
 """
 
 from collections.abc import Iterable
@@ -33,27 +33,36 @@ def common_addresses(one: ServiceSpec, other: ServiceSpec) -> list[str]:
 
 
 def rivals_of(view: View, service: Service) -> list[Service]:
-    """Return the services of the stack that share a route or port with this one, of which one side is passive."""
+    """Return the other services of the stack that share a route or port with this one, if one of the two is passive."""
     stack = service.spec.labels.get(STACK)
-    others = services_of(view, stack).values() if stack else ()
-    return [
-        other
-        for other in others
-        if other.is_passive != service.is_passive and common_addresses(service.spec, other.spec)
-    ]
+    if not stack:
+        return []
+    others = [other for other in services_of(view, stack).values() if other.id != service.id]
+    if not service.is_passive:
+        others = [other for other in others if other.is_passive]
+    return [other for other in others if common_addresses(service.spec, other.spec)]
+
+
+def active_rivals_of(view: View, service: Service) -> list[Service]:
+    """Return the services that get the clients of a route or port of this one."""
+    if not service.is_passive:
+        return []
+    return [rival for rival in rivals_of(view, service) if not rival.is_passive]
 
 
 def active_ports(view: View, service: Service) -> list[PortConfig]:
     """Return the service's allocated ports, without those that lead to another service."""
     ports = list(service.endpoint.ports)
-    for rival in rivals_of(view, service) if service.is_passive else ():
+    for rival in active_rivals_of(view, service):
         taken = {port for port, _ in common_ports(ports, rival.spec)}
         ports = [port for port in ports if port not in taken]
     return ports
 
 
-def hands_over(view: View, service: Service, spec: ServiceSpec) -> bool:
-    """Return whether the active release of the stack of `spec` removes `service` last, so that both may have a port."""
+def may_share_ports(view: View, service: Service, spec: ServiceSpec) -> bool:
+    """Return whether the service of `spec` is a rival of `service`, or its stack's release removes `service` last."""
+    if any(rival.spec.name == spec.name for rival in rivals_of(view, service)):
+        return True
     release = active_release(view, spec.labels.get(STACK, ""))
     members = release.services if release is not None else ()
     return any(member.name == service.spec.name and member.is_removed_last for member in members)

@@ -5,8 +5,9 @@ The new owner is passive until it is ready. Then the removed service is passive,
 
 from collections.abc import Collection
 
+from core.errors import InvalidArgument
 from core.model import Release, Service, ServiceSpec
-from manager.queries.handover import common_addresses, rivals_of
+from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import services_of, unpacked
 from manager.state.store import Transaction, View
 
@@ -23,28 +24,45 @@ def takes_over(view: View, release: Release, spec: ServiceSpec, current: Service
 def hand_over(tx: Transaction, release: Release, unready: Collection[str]) -> None:
     """Give the clients to all services that take over, unless one of them is among the names `unready`."""
     wanted = unpacked(release.specs).wanted.values()
-    givers = []
+    giver_ids = set()
     takers = set()
     for leaving in _leaving(tx, release):
         names = {spec.name for spec in wanted if common_addresses(leaving.spec, spec)}
         if names:
-            givers.append(leaving)
+            giver_ids.add(leaving.id)
             takers |= names
     if not takers.isdisjoint(unready):
         return
     for service in services_of(tx, release.stack).values():
         if service.spec.name in takers and service.is_passive:
-            tx.change(service, is_passive=False)
-    for service in givers:
-        if not service.is_passive:
-            tx.change(service, is_passive=True)
+            _take_over(tx, service, giver_ids)
+
+
+def _take_over(tx: Transaction, service: Service, giver_ids: Collection[str]) -> None:
+    """Give a passive service the clients, unless a service that stays has them, as after an interrupted rename."""
+    rivals = active_rivals_of(tx, service)
+    if any(rival.id not in giver_ids for rival in rivals):
+        return
+    for rival in rivals:
+        tx.change(rival, is_passive=True)
+    tx.change(service, is_passive=False)
 
 
 def end_handovers(tx: Transaction, stack: str) -> None:
     """Make the passive services active whose routes and ports no other service has any more."""
     for service in services_of(tx, stack).values():
-        if service.is_passive and not rivals_of(tx, service):
+        if service.is_passive and not active_rivals_of(tx, service):
             tx.change(service, is_passive=False)
+
+
+def check_handovers(view: View, service: Service) -> None:
+    """Raise InvalidArgument if the service would stay passive. `view` has the state after the release."""
+    for rival in active_rivals_of(view, service):
+        addresses = ", ".join(common_addresses(service.spec, rival.spec))
+        raise InvalidArgument(
+            f"{rival.spec.name} has {addresses} too, and would keep the clients: deploy with --prune, or remove "
+            f"{rival.spec.name} first"
+        )
 
 
 def _leaving(view: View, release: Release) -> list[Service]:

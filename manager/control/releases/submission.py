@@ -34,6 +34,7 @@ from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.expiry import next_expiry
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
+from manager.control.releases.renames import check_handovers
 from manager.control.releases.steps import send
 from manager.control.superseding import set_expiry, supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
@@ -240,7 +241,9 @@ def _try_services(tx: Transaction, release: Release, ids: IdSource, now: int) ->
         if (service := tx.service_by_name(member.name)) is not None:
             tx.change(service, endpoint=Endpoint())  # the allocator would release its former ports
     after = services_of(tx, release.stack)
-    names = (member.name for member in changed_services(release) if member.name in after)
-    check_routes(
-        tx, [SpecChange(after[name].spec, before[name].spec if name in before else None) for name in names], now
-    )
+    former_specs = {name: service.spec for name, service in before.items()}
+    names = [member.name for member in changed_services(release) if member.name in after]
+    check_routes(tx, [SpecChange(after[name].spec, former_specs.get(name)) for name in names], now)
+    for name in names:
+        with about_service(name):
+            check_handovers(tx, after[name])

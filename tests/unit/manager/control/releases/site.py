@@ -45,7 +45,7 @@ class Site(Shop, RouterCluster):
         super().__init__()
         self.write(lambda tx: create_network(tx, "net", NetworkSpec(name="net")))
         self.settle()
-        view = self.follower
+        view = self._view = self.follower  # a change of the leader swaps the two stores
         self._routes = RouterTable(view, view.index)
         self._ports = IngressTable(view, view.index)
         self._networks = NetworkTable(view, view.index)
@@ -55,7 +55,7 @@ class Site(Shop, RouterCluster):
 
     def _follow(self, commit) -> None:
         for table in (self._routes, self._ports, self._networks):
-            table.observe(self.follower, commit.events, commit.index)
+            table.observe(self._view, commit.events, commit.index)
         now = (self.of_route(), self.of_port())
         if self.seen[-1:] != [now]:
             self.seen.append(now)
@@ -92,7 +92,7 @@ class Site(Shop, RouterCluster):
         return self.of_name(name)
 
     def _images(self, task_ids) -> list[str]:
-        return sorted(self.follower.task(task_id).spec.container.image for task_id in task_ids)
+        return sorted(self._view.task(task_id).spec.container.image for task_id in task_ids)
 
     def running_images(self, name: str) -> list[str]:
         tasks: list[Task] = self.running(self.named(name).id)

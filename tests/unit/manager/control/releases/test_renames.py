@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from core.errors import ServiceRefused
 from core.model import (
     Mount,
     MountType,
@@ -81,6 +82,40 @@ def test_interrupted_rename_is_reported_and_ends_with_the_removal_of_one_service
     site.run(1)
     assert (release_of(site, 2).state, site.seen[-1]) == (State.SUPERSEDED, (OLD, OLD))
     assert not site.named("web").is_passive
+
+
+@pytest.mark.parametrize("name", ["web", "site"])
+def test_both_services_of_a_rename_can_be_scaled(site: Site, name: str):
+    site.send(front("site", "web:2"), prune=True)
+    site.run(5)
+    service = site.named(name)
+    assert site.update(service.id, replace(service.spec, replicas=3)).spec.replicas == 3
+    assert site.finish(2).state == State.SUCCEEDED
+
+
+def test_second_rename_during_the_watch_gets_the_port_of_both_earlier_services(site: Site):
+    site.send(front("site", "web:2"), prune=True)
+    site.run(5)
+    assert site.deploy(front("shop", "web:3"), prune=True).state == State.SUCCEEDED
+    assert site.seen == [(OLD, OLD), (["web:2"] * 2,) * 2, (["web:3"] * 2,) * 2]
+
+
+@pytest.mark.parametrize("port", [0, 8080])
+def test_deployment_without_prune_is_refused_if_the_other_name_would_keep_the_clients(port: int):
+    site = Site()
+    site.deploy(app("web", "web:1", host="shop.test", port=port))
+    site.send(app("site", "slow:60", host="shop.test", port=port), prune=True)
+    with pytest.raises(ServiceRefused, match=r"web has shop\.test/.* too, and would keep the clients"):
+        site.send(app("site", "web:2", host="shop.test", port=port))
+
+
+def test_rollback_to_an_interrupted_rename_gives_the_clients_to_one_service(site: Site):
+    site.send(front("site", "slow:5"), prune=True)
+    site.update(site.named("site").id, front("site", "web:2"))
+    site.send(front("shop", "web:3"), prune=True)
+    site.run(5)
+    assert site.deploy(is_rollback=True).state == State.SUCCEEDED
+    assert all(of_route == of_port and len(set(of_port)) == 1 for of_route, of_port in site.seen)
 
 
 def test_failed_migration_leaves_the_pruned_service_alone():

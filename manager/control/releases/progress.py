@@ -16,8 +16,10 @@ from manager.diagnosis import Code, RouteCheck, Severity
 from manager.orchestrator.restart import may_still_run, stop_limit
 from manager.queries.clients import drain_timeout_of, is_switching
 from manager.queries.finding import ADVISORIES, OF_HOSTS
+from manager.queries.handover import rivals_of
 from manager.queries.releases import (
     changed_services,
+    count_of,
     has_mark,
     is_past_watch,
     is_same_spec,
@@ -27,6 +29,7 @@ from manager.queries.releases import (
     unpacked,
 )
 from manager.queries.tasks import is_wanted
+from manager.routing.servers import is_healthy
 from manager.state.store import PENDING, View
 
 READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
@@ -85,8 +88,27 @@ class Judge:
             verdict = ServiceJudge(self._view, release, member, service, earlier, self._now).verdict(self._routes)
             return replace(verdict, progress=_OF_REVERT.get(verdict.progress, Progress.REVERTING))
         if release.state == State.REVERTING and needs_revert(release, member, service):
+            if service is not None and earlier is None:
+                return Verdict(Progress.WAITING, self._unready_rivals(service))
             return Verdict(Progress.WAITING, self._port_holders(earlier))
         return Verdict(Progress.REVERTED if earlier is None and service is None else Progress.UNTOUCHED)
+
+    def _unready_rivals(self, service: Service) -> list[str]:
+        """Return the services that cannot take the clients back yet from a renamed service that still serves."""
+        if service.is_passive or not self._serves(service):
+            return []
+        unready = [rival for rival in rivals_of(self._view, service) if not self._serves(rival)]
+        return [rival.spec.name for rival in unready if self._has_replicas_after_revert(rival)]
+
+    def _serves(self, service: Service) -> bool:
+        return any(is_healthy(self._view, task) for task in self._view.tasks_of_service(service.id))
+
+    def _has_replicas_after_revert(self, service: Service) -> bool:
+        spec: ServiceSpec | None = service.spec
+        for member in changed_services(self._release):
+            if member.name == service.spec.name and not member.spared and needs_revert(self._release, member, service):
+                spec = target_of(self._release, member, service)
+        return spec is not None and count_of(spec) > 0
 
     def _before_its_turn(self, member: ReleasedService, spec: ServiceSpec | None) -> Verdict:
         """Judge a service that has not got its `spec` yet, which is None if the release removes it."""

@@ -13,8 +13,10 @@ from core.model import (
     ResourceRequirements,
     Resources,
     ServiceSpec,
+    TaskState,
 )
 from core.settings.releases import Cause, State
+from manager.control.releases.steps import cancel_release
 from manager.diagnosis import of_service
 from tests.support.memory.releases import migration, release_of
 from tests.unit.manager.control.releases.site import Site, app
@@ -107,6 +109,20 @@ def test_deployment_without_prune_is_refused_if_the_other_name_would_keep_the_cl
     site.send(app("site", "slow:60", host="shop.test", port=port), prune=True)
     with pytest.raises(ServiceRefused, match=r"web has shop\.test/.* too, and would keep the clients"):
         site.send(app("site", "web:2", host="shop.test", port=port))
+
+
+def test_revert_keeps_the_new_name_until_the_old_one_has_a_ready_task_again():
+    site = Site()
+    site.deploy(front("web", "slow:3"))
+    site.send(front("site", "web:2"), prune=True)
+    site.run(5)
+    site.seen.clear()
+    for task_id in site.serving("web"):
+        site.report(task_id, TaskState.FAILED, 1)
+    site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    assert site.finish(2).state == State.REVERTED
+    assert all(of_route and of_port for of_route, of_port in site.seen)
+    assert (site.of_route(), user_services(site)) == (["slow:3"] * 2, {"web"})
 
 
 def test_rollback_to_an_interrupted_rename_gives_the_clients_to_one_service(site: Site):

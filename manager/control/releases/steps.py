@@ -107,8 +107,16 @@ def _advance_running(
         return None
     cause = leader.watches.observe(tx, release, verdicts, now)
     if cause is None and leader.watches.has_passed(release, verdicts, now):
-        tx.change(release, watch=replace(release.watch, is_over=True))
+        _end_watch(tx, release, leader.ids, now)
     return cause
+
+
+def _end_watch(tx: Transaction, release: Release, ids: IdSource, now: int) -> None:
+    """Store the end of the watch with the removals, because from then on any other change ends the release."""
+    assert release.watch is not None
+    release = tx.change(release, watch=replace(release.watch, is_over=True))
+    due = {member.name: Verdict(Progress.WAITING) for member in release.services if member.is_removed_last}
+    _send_due(tx, release, due, ids, now)
 
 
 def _advance_revert(

@@ -134,6 +134,15 @@ def test_rollback_to_an_interrupted_rename_gives_the_clients_to_one_service(site
     assert all(of_route == of_port and len(set(of_port)) == 1 for of_route, of_port in site.seen)
 
 
+def test_end_of_the_watch_and_the_removal_are_one_entry(site: Site):
+    """A user's change between two entries would end the release as a success, and leave the old service."""
+    states = set()
+    site.send(front("site", "web:2"), prune=True)
+    site.follower.watch(lambda _: states.add((release_of(site, 2).watch.is_over, "web" in site.images())))
+    site.finish(2)
+    assert states == {(False, True), (True, False)}
+
+
 def test_failed_migration_leaves_the_pruned_service_alone():
     site = Site()
     site.deploy(front("web", "web:1"), app("back", "back:1"))

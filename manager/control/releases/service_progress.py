@@ -177,7 +177,11 @@ class ServiceJudge:
         is_update = self._member.action != Action.CREATE
         for task in self._view.tasks_of_service(self._service.id):
             is_own = self._is_new(task) and not is_dirty(self._view, task, self._service)
-            if is_own and has_failed(task) and (is_renamed or (is_update and self._lacks_port(task))):
+            if not is_own:
+                continue
+            if is_renamed and (has_failed(task) or _follows_failure(task)):
+                return True
+            if is_update and has_failed(task) and self._lacks_port(task):
                 return True
         return False
 
@@ -273,6 +277,11 @@ class ServiceJudge:
 
 def _is_error(finding: Finding, code: Code) -> bool:
     return finding.code is code and finding.severity is Severity.ERROR
+
+
+def _follows_failure(task: Task) -> bool:
+    """Return whether the task replaces one that has failed. With a short task history, that one is deleted at once."""
+    return task.failures is not None and has_failed(replace(task, status=task.failures.last))
 
 
 def _is_ready(task: Task) -> bool:

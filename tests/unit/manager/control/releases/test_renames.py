@@ -12,6 +12,7 @@ from core.model import (
     PublishMode,
     ResourceRequirements,
     Resources,
+    RestartPolicy,
     ServiceSpec,
     TaskState,
 )
@@ -141,6 +142,18 @@ def test_end_of_the_watch_and_the_removal_are_one_entry(site: Site):
     site.follower.watch(lambda _: states.add((release_of(site, 2).watch.is_over, "web" in site.images())))
     site.finish(2)
     assert states == {(False, True), (True, False)}
+
+
+def test_failure_of_a_renamed_service_counts_after_its_task_was_deleted(site: Site):
+    site.write(lambda tx: tx.change(tx.cluster, spec=replace(tx.cluster.spec, task_history_limit=0)))
+    spec = front("site", "web:2")
+    site.send(replace(spec, task=replace(spec.task, restart=RestartPolicy(delay=0))), prune=True)
+    site.run(5)
+    site.change_leader()
+    site.settle()  # the next check of the release is a few milliseconds away
+    site.report(site.serving("site")[0], TaskState.FAILED, 1)
+    release = site.finish(2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.TASK_FAILED)
 
 
 def test_failed_migration_leaves_the_pruned_service_alone():

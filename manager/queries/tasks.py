@@ -112,12 +112,12 @@ def neighbours(view: View, task: Task) -> Sequence[Task]:
 def without_canary(service: Service) -> Service:
     """Return the service with the task spec and the spec version that its tasks have if they are no canaries.
 
-    In a switch, the old tasks also keep their number.
+    In a switch, the old tasks also keep their number, unless the autoscaler sets it.
     """
     if service.canary is None or service.previous_spec is None:
         return service
     spec = replace(service.spec, task=service.previous_spec.task)
-    if service.canary.is_switch:
+    if service.canary.is_switch and settings_of(service.spec).autoscale is None:
         spec = replace(spec, replicas=service.previous_spec.replicas)
     return replace(service, spec=spec, spec_version=service.canary.old_version)
 

@@ -11,6 +11,7 @@ from core.model.autoscale import AutoscaleStatus, Load
 from core.settings.autoscale import READY_AFTER, Autoscale, Hold, Metric
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_under_way
+from manager.queries.clients import has_active_version, is_switching
 from manager.queries.tasks import is_live, is_running, replicas_of
 from manager.routing.canary import Traffic
 from manager.routing.settings import router_service
@@ -92,6 +93,8 @@ class Autoscaler:
 
     def _observe(self, view: View, service: Service, settings: Autoscale, memory: _Memory, now: int) -> Observation:
         tasks = [task for task in view.tasks_of_service(service.id) if is_live(task)]
+        if is_switching(service):  # the other version has no clients
+            tasks = [task for task in tasks if has_active_version(service, task)]
         placed = [task for task in tasks if task.status.state >= TaskState.ASSIGNED]
         samples, unready = [], 0
         for task in placed:

@@ -11,6 +11,7 @@ from core.model import (
     NodeState,
     ResourceRequirements,
     Resources,
+    Task,
     TaskState,
     UpdateConfig,
     UpdateState,
@@ -22,7 +23,9 @@ from manager.control.releases.error_watch import excess_of_errors
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import Code, of_service
 from manager.queries.clients import drain_timeout_of
+from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
+from tests.support.memory.usage_reports import report_usage
 from tests.unit.manager.control.releases.site import Site, app
 
 OLD, NEW = ["web:1"] * 3, ["web:2"] * 3
@@ -137,6 +140,24 @@ def test_new_tasks_serve_until_their_replacement_if_the_old_tasks_are_gone(end: 
     site.run(60)
     assert all(versions_seen(site))
     assert site.running_images("web") == ["slow:4" if end == "deployment" else "slow:3"] * 2
+
+
+@pytest.mark.parametrize("image", ["slow:600", "web:2"], ids=["before the switch", "in the watch"])
+def test_autoscaler_follows_the_load_of_the_version_that_has_the_clients(image: str):
+    labels = {"pyswarm.autoscale": "2-10", "pyswarm.autoscale.cpu": "0.28"}
+    site = Site()
+    site.deploy(web("web:1", 2, labels=labels))
+    site.send(web(image, 2, labels=labels), server("other", "slow:600"))
+
+    def load_of(task: Task) -> TaskLoad:
+        serving = site.of_route()
+        return TaskLoad(1 / len(serving) if task.spec.container.image in serving else 0, 0)
+
+    for _ in range(40):
+        site.run(5)
+        report_usage(site, ["node-0", "node-1"], load_of)
+    assert site.named("web").canary is not None
+    assert (site.named("web").spec.replicas, len(site.of_route())) == (4, 4)
 
 
 def test_three_dependent_services_take_one_watch_and_revert_together():

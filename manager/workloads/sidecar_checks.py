@@ -8,6 +8,7 @@ from core.settings.routes import ROUTER_NAME, route_fields
 from core.settings.service import settings_of
 from core.settings.sidecars import FAMILY, IPC, NETWORK, PID, SIDECAR_OF, Sidecar
 from manager.orchestrator.ordered import ORDERED, is_ordered
+from manager.queries.clients import is_switching
 from manager.queries.sidecars import sidecars_of
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
@@ -30,6 +31,10 @@ def check_group(view: View, spec: ServiceSpec) -> None:
             raise InvalidArgument(f"service {spec.name} cannot be a sidecar of {sidecar.main}, because {reason}")
         own_service, main = view.service_by_name(spec.name), view.service_by_name(sidecar.main)
         for member in (own_service, main):
+            if member is not None and is_switching(member):
+                raise FailedPrecondition(
+                    f"a release is updating service {member.spec.name}: wait until it has ended, or cancel it"
+                )
             if member is not None and member.canary is not None:
                 raise FailedPrecondition(f"service {member.spec.name} has a canary: promote it or roll it back first")
         if main is not None:

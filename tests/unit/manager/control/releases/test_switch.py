@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from core.clock import SECOND
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, ServiceRefused
 from core.model import (
     NodeState,
     ResourceRequirements,
@@ -19,6 +19,7 @@ from core.model import (
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings import ready, updates
 from core.settings.releases import ACTIVE, Cause, Revert, State
+from core.settings.sidecars import SIDECAR_OF
 from manager.control.releases.error_watch import excess_of_errors
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import Code, of_service
@@ -158,6 +159,17 @@ def test_autoscaler_follows_the_load_of_the_version_that_has_the_clients(image: 
         report_usage(site, ["node-0", "node-1"], load_of)
     assert site.named("web").canary is not None
     assert (site.named("web").spec.replicas, len(site.of_route())) == (4, 4)
+
+
+SIDECAR = server("shop_log", "log:1", labels={SIDECAR_OF: "web"})
+
+
+def test_sidecar_is_refused_during_a_switch_with_advice_that_fits():
+    site = Site()
+    site.deploy(app("shop_web", "web:1"))
+    site.send(app("shop_web", "web:2"))
+    with pytest.raises(ServiceRefused, match="a release is updating service shop_web: wait"):
+        site.send(app("shop_web", "web:3"), SIDECAR)
 
 
 def test_three_dependent_services_take_one_watch_and_revert_together():

@@ -8,6 +8,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import FailedPrecondition, ServiceRefused
 from core.model import (
+    Availability,
     NodeState,
     ResourceRequirements,
     Resources,
@@ -24,6 +25,7 @@ from manager.control.releases.error_watch import excess_of_errors
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import Code, of_service
 from manager.queries.clients import drain_timeout_of
+from manager.server.recovery import with_first_node
 from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
 from tests.support.memory.usage_reports import report_usage
@@ -170,6 +172,40 @@ def test_sidecar_is_refused_during_a_switch_with_advice_that_fits():
     site.send(app("shop_web", "web:2"))
     with pytest.raises(ServiceRefused, match="a release is updating service shop_web: wait"):
         site.send(app("shop_web", "web:3"), SIDECAR)
+
+
+def test_revert_of_a_switch_brings_a_removed_sidecar_back():
+    site = Site()
+    site.deploy(app("shop_web", "web:1"), SIDECAR)
+    site.send(app("shop_web", "web:2"), server("other", "fails:5"), prune=True)
+    site.run(3)
+    assert site.of_name("shop_web") == ["web:2"]
+    assert site.finish(2).state == State.REVERTED
+    site.run(5)
+    assert (site.running_images("shop_web"), site.running_images("shop_log")) == (["web:1"], ["log:1"])
+
+
+@pytest.mark.parametrize("name", ["web", "renamed"])
+def test_cluster_restored_from_a_backup_of_the_watch_ends_the_release(site: Site, name: str):
+    site.send(replace(web("web:2"), name=name), prune=True)
+    site.run(5)
+    node = replace(site.node("node-0"), id="new")
+    site.write(lambda tx: with_first_node(tx, node, site.now))
+    site.lead()
+    assert site.finish(2).state == State.SUCCEEDED
+    assert (site.of_route(), site.of_port(), site.running_images(name)) == (NEW, NEW, NEW)
+
+
+@pytest.mark.parametrize("is_canary", [False, True])
+def test_drained_node_does_not_fail_a_switch(site: Site, is_canary: bool):
+    site.send(web("web:2"))
+    site.run(5)
+    task = next(task for task in site.live(site.named("web").id) if task.slot == 1 and task.is_canary == is_canary)
+    node = site.node(task.node_id)
+    site.change_node(node.id, spec=replace(node.spec, availability=Availability.DRAIN))
+    assert site.finish(2).state == State.SUCCEEDED
+    assert all(versions_seen(site))
+    assert site.running_images("web") == NEW
 
 
 def test_three_dependent_services_take_one_watch_and_revert_together():

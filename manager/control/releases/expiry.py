@@ -32,7 +32,7 @@ from manager.control.kinds import writes_of
 from manager.control.services import delete_service
 from manager.control.superseding import set_expiry, supersede
 from manager.queries.bindings import users_of
-from manager.queries.mounts import mounted_by
+from manager.queries.mounts import Mounted, mounted_by
 from manager.queries.releases import active_release, count_of, has_volume, services_of
 from manager.queries.tasks import is_dead
 from manager.state.store import Transaction, View
@@ -74,14 +74,26 @@ def next_expiry(
 
 def _volumes(stack: str, specs: Iterable[ServiceSpec]) -> tuple[set[str], set[str]]:
     """Return the names of the stack's own volumes in `specs`, and those of the others."""
-    own, others = set[str](), set[str]()
-    for service in (Service(spec=spec) for spec in specs):
-        slots = count_of(service.spec) if any(item.is_per_slot for item in mounted_by(service, 1)) else 1
-        if slots > _MOST_SLOTS:
-            raise InvalidArgument(f"with a ttl, at most {_MOST_SLOTS} replicas of a service can have their own volumes")
-        for item in (item for slot in range(1, slots + 1) for item in mounted_by(service, slot)):
-            (own if is_in_stack(stack, item.name, item.labels) else others).add(item.name)
+    own: set[str] = set()
+    others: set[str] = set()
+    for spec in specs:
+        for item in _mounted_in_all_slots(spec):
+            if is_in_stack(stack, item.name, item.labels):
+                own.add(item.name)
+            else:
+                others.add(item.name)
     return own - others, others
+
+
+def _mounted_in_all_slots(spec: ServiceSpec) -> list[Mounted]:
+    service = Service(spec=spec)
+    of_first_slot = list(mounted_by(service, 1))
+    if not any(item.is_per_slot for item in of_first_slot):
+        return of_first_slot
+    slots = count_of(spec)
+    if slots > _MOST_SLOTS:
+        raise InvalidArgument(f"with a ttl, at most {_MOST_SLOTS} replicas of a service can have their own volumes")
+    return [item for slot in range(1, slots + 1) for item in mounted_by(service, slot)]
 
 
 def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, now: int) -> None:

@@ -30,7 +30,9 @@ from manager.orchestrator import (
     versions,
 )
 from manager.orchestrator.rollout import OrderedRollout, Rollout
-from manager.queries.tasks import successor, want
+from manager.queries import clients
+from manager.queries.tasks import is_live, successor, want
+from manager.routing import canary_status, servers, switch
 from manager.scheduler import filters
 from manager.scheduler.node_info import NodeInfo
 from manager.state.store import Transaction, decode_entry, store, transaction
@@ -38,6 +40,7 @@ from manager.storage.volumes import homes, orders, placement, transfers
 from manager.workloads import jobs
 from tests.support.cluster_sim.disk import Disk
 from tests.support.cluster_sim.release_run import ReleaseSimulation
+from tests.support.cluster_sim.release_switch_run import SwitchSimulation
 from tests.support.cluster_sim.run import FAILURE_SECONDS, Simulation, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
 from tests.support.memory import small_cluster
@@ -418,6 +421,47 @@ def test_simulation_with_releases_detects_broken_rule(
     with pytest.raises(AssertionError, match=caught):  # noqa: PT012
         for seed in range(MOST_SEEDS):
             ReleaseSimulation(seed).run()
+
+
+def switches_before_tasks_are_ready(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(switch, "is_healthy", lambda view, task: is_live(task))
+
+
+def early_removals(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(planning, "with_removal_times", lambda view, changed, services, wanted: changed)
+
+
+def both_versions_serve(patch: pytest.MonkeyPatch) -> None:
+    for module in (clients, servers):
+        patch.setattr(module, "has_active_version", lambda service, task: True)
+
+
+def reverts_restart_old_tasks(patch: pytest.MonkeyPatch) -> None:
+    def stop_all(tx: Transaction, service: Any) -> None:
+        for task in list(tx.tasks_of_service(service.id)):
+            if task.is_canary or task.slot > 1:
+                want(tx, task, TaskState.SHUTDOWN)
+
+    patch.setattr(canary_status, "stop_canaries", stop_all)
+    patch.setattr("tests.support.cluster_sim.log_rules.LogRules._check_start_first", lambda self, events: None)
+
+
+SWITCH_RULES = [
+    (switches_before_tasks_are_ready, "has lost its last ready tasks"),
+    (early_removals, "has lost its last ready tasks"),
+    (both_versions_serve, "leads to two versions"),
+    (reverts_restart_old_tasks, "is restarted, although it has the version|stops during a switch"),
+]
+
+
+@pytest.mark.parametrize(("break_rule", "caught"), SWITCH_RULES)
+def test_simulation_with_switches_detects_broken_rule(
+    break_rule: Patch, caught: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    break_rule(monkeypatch)
+    with pytest.raises(AssertionError, match=caught):  # noqa: PT012
+        for seed in range(MOST_SEEDS):
+            SwitchSimulation(seed).run()
 
 
 def check_detection(kind: type[Simulation], seed: int, caught: str) -> None:

@@ -2,10 +2,11 @@
 
 import pytest
 
-from core.settings.releases import ACTIVE, State
+from core.settings.releases import ACTIVE, Cause, State
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.release_backup_run import ReleaseBackupSimulation
 from tests.support.cluster_sim.release_run import ReleaseSimulation
+from tests.support.cluster_sim.release_switch_run import SwitchSimulation
 
 pytestmark = pytest.mark.slow
 
@@ -26,6 +27,28 @@ def test_releases_keep_their_rules_with_a_new_leader_after_each_entry(seed: int)
 def test_backups_precede_migrations(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
     assert ReleaseBackupSimulation(seed, restless=seed % 2 == 1).run(120)["backed up"]
+
+
+@pytest.mark.parametrize("seed", seeds("0-2"))
+def test_clients_keep_a_ready_task_under_the_policy_safe(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
+    SwitchSimulation(seed).run()
+
+
+@pytest.mark.parametrize("seed", seeds("0"))
+def test_clients_keep_a_ready_task_with_a_new_leader_after_each_entry(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
+    SwitchSimulation(seed, restless=True).run(120)
+
+
+@pytest.mark.nightly
+def test_the_simulation_of_switches_has_all_steps() -> None:
+    missing = {"switch kept", "switched back", "handed over", "outage by a fault", Cause.ERRORS, Cause.CANCELLED}
+    for seed in range(20):
+        missing -= SwitchSimulation(seed).run().keys()
+        if not missing:
+            return
+    pytest.fail(f"no simulation has {missing}")
 
 
 @pytest.mark.parametrize("seed", [120, 214])

@@ -27,21 +27,29 @@ from core.model import (
 from core.settings.releases import ACTIVE, Revert, State
 from manager.control.releases.steps import cancel_release
 from manager.orchestrator.restart import may_still_run
-from manager.queries.releases import active_release, changed_services, newest_release, services_of, unpacked
+from manager.queries.releases import (
+    active_release,
+    changed_services,
+    is_past_watch,
+    newest_release,
+    services_of,
+    unpacked,
+)
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.world import World
 from tests.support.memory.releases import SAFE_UPDATE, migration, request_for, server, submit
+from tests.support.memory.small_cluster import Writer
 from worker.executor.machine import Call, Step
 
-_MIGRATES, _FAILS, _FLAKY = "migrates:1", "fails:1", "flaky:1"
+MIGRATES, FAILS, _FLAKY = "migrates:1", "fails:1", "flaky:1"
 _LONGEST_RELEASE = 30 * 60
 """Seconds. A release and its revert can each wait for ten minutes without progress."""
 
 
-class _Agent(SimAgent):
+class MigratingAgent(SimAgent):
     """Also runs migrations, which need not be jobs."""
 
     def _duration(self, held: HeldTask, step: Step) -> int | None:
@@ -51,7 +59,7 @@ class _Agent(SimAgent):
 
     def _failure(self, held: HeldTask, step: Step) -> str:
         if step.call is Call.WAIT and held.task.service_name == "migrate":
-            chance = {_MIGRATES: 0, _FLAKY: 0.5, _FAILS: 1}[held.task.spec.container.image]
+            chance = {MIGRATES: 0, _FLAKY: 0.5, FAILS: 1}[held.task.spec.container.image]
             return "task: non-zero exit (1)" if self._world.rng.random() < chance else ""
         return super()._failure(held, step)
 
@@ -70,11 +78,12 @@ class ReleaseSimulation:
 
     ACTS = (*("deploy",) * 5, "repeat", "roll_back", "cancel", "scale", "update", "change_leader", "fail", "fail")
     HAS_VOLUMES = False
+    AGENT = MigratingAgent
 
     def __init__(self, seed: int, restless: bool = False) -> None:
         self._rng = Random(seed)
         self.world = World(
-            self._rng, nodes=3, history=self._rng.choice([0, 1, 5]), has_volumes=self.HAS_VOLUMES, agent=_Agent
+            self._rng, nodes=3, history=self._rng.choice([0, 1, 5]), has_volumes=self.HAS_VOLUMES, agent=self.AGENT
         )
         self._cluster, self._failures = self.world.cluster, Failures(self.world)
         self._cluster.write(lambda tx: tx.change(tx.cluster, spec=replace(tx.cluster.spec, release_history=5)))
@@ -98,14 +107,13 @@ class ReleaseSimulation:
         end = self.world.now + seconds * SECOND
         while self.world.now < end:
             getattr(self, self._rng.choice(self.ACTS))()
-            self.world.run(self._rng.expovariate(1 / self._rng.choice([2, 20])))
+            self._run(self._rng.expovariate(1 / self._rng.choice([2, 20])))
         end_failures(self.world)
         self._wait_for_end()
         self.deploy(is_good=True)
         self._wait_for_end()
-        release = newest_release(self._view, "shop")
-        assert release.state == State.SUCCEEDED, f"a good release is {release.state}: {release.cause}"
-        for service in list(self._cluster.store.services()):
+        self._check_settled()
+        for service in services_of(self._view, "shop").values():
             self._cluster.remove_service(service.id)
         self.world.run(61)
         assert self._restless or not self._view.all(Release), "releases outlive their stack"
@@ -124,7 +132,7 @@ class ReleaseSimulation:
                 [SAFE_UPDATE, UpdateConfig(), replace(SAFE_UPDATE, failure_action=FailureAction.ROLLBACK)]
             )
 
-        run = _MIGRATES if is_good else rng.choice([_MIGRATES, _MIGRATES, _MIGRATES, _FLAKY, _FAILS])
+        run = MIGRATES if is_good else rng.choice([MIGRATES, MIGRATES, MIGRATES, _FLAKY, FAILS])
         replicas = None if self._api_mode is ServiceMode.GLOBAL else 1
         specs = [
             migration(run, retries=rng.random() < 0.5, is_job=self._is_job),
@@ -172,6 +180,14 @@ class ReleaseSimulation:
 
     # Rules
 
+    def _run(self, seconds: float) -> None:
+        self.world.run(seconds)
+
+    def _check_settled(self) -> None:
+        """Check the state after the last release, which is good and has no failures."""
+        release = newest_release(self._view, "shop")
+        assert release.state == State.SUCCEEDED, f"a good release is {release.state}: {release.cause}"
+
     def _lead_after_each_entry(self) -> None:
         cluster, turn, seen = self._cluster, self._cluster.turn, self._view.index
 
@@ -188,7 +204,7 @@ class ReleaseSimulation:
         for _ in range(_LONGEST_RELEASE // 5):
             if active_release(self._view, "shop") is None:
                 return
-            self.world.run(5)
+            self._run(5)
         raise AssertionError(f"a release does not end: {active_release(self._view, 'shop')}")
 
     def _check_entry(self, commit: Commit) -> None:
@@ -200,11 +216,18 @@ class ReleaseSimulation:
             elif isinstance(item, Task) and kind is not EventKind.DELETE:
                 self._check_task(item, old)
             elif isinstance(item, Release) and kind is not EventKind.DELETE:
-                self._writes[item.id] += 1
-                most_writes = 7 if item.backups else 5  # the request of the backups, and their result
-                assert self._writes[item.id] <= most_writes, f"release {item.number} is written again and again"
+                self._check_writes(item)
                 if item.state not in ACTIVE and (old is None or old.state in ACTIVE):
                     self._check_end(item)
+
+    def _check_writes(self, release: Release) -> None:
+        self._writes[release.id] += 1
+        most = 5 + len(release.removed)
+        if release.backups:
+            most += 2  # their request, and their result
+        if release.watch is not None:
+            most += 2  # the counts from before the release, and the end of the watch
+        assert self._writes[release.id] <= most, f"release {release.number} is written again and again"
 
     def _check_task(self, task: Task, old: Task | None) -> None:
         starts = _may_run(task) and not (old is not None and _may_run(old))
@@ -220,13 +243,18 @@ class ReleaseSimulation:
                     other.id not in (task.id, *self._lost) and _may_run(other) and may_still_run(self._view, other)
                 )
                 assert not is_rival, f"migration {_version(task)} starts while {_version(other)} runs"
-        elif starts and task.service_name != "api":
+        elif starts and self._waits_for_migration(task):
             newest = max((version for version, _ in self._completed), default=0)
             assert _version(task) <= newest, f"{task.name} starts before migration {_version(task)} has succeeded"
+
+    def _waits_for_migration(self, task: Task) -> bool:
+        return task.service_name != "api"
 
     def _check_end(self, release: Release) -> None:
         self.outcomes[release.state] += 1
         self.outcomes[release.cause.code if release.cause else ""] += 1
+        if is_past_watch(release) and self._cluster.writer is Writer.USERS:
+            return  # a user's change has ended the wait for the old tasks
         if release.state in (State.SUCCEEDED, State.REVERTED):
             specs = unpacked(release.specs)[release.state == State.REVERTED]
             services = services_of(self._view, "shop")

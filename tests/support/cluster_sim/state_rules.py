@@ -11,6 +11,7 @@ from core.model import (
     Availability,
     NodeState,
     PublishMode,
+    Release,
     RestartCondition,
     Service,
     ServiceMode,
@@ -49,7 +50,15 @@ class StateRules:
         self._counted: set[str] = set()
         """Ids of services that have had `max_attempts`. Managers keep the ended tasks of such a service, to count its
         restarts."""
+        self._causes: set[str] = set()
+        """Ids of tasks that have made a release fail. Managers keep such a task beyond the limit, for its log."""
         self._cluster.follower.watch(self._record_order)
+        self._cluster.follower.watch(self._record_causes)
+
+    def _record_causes(self, commit: Commit) -> None:
+        for event in commit.events:
+            if isinstance(event.object, Release) and event.object.cause is not None:
+                self._causes.add(event.object.cause.task_id)
 
     def _record_order(self, commit: Commit) -> None:
         for event in commit.events:
@@ -124,6 +133,7 @@ class StateRules:
         held = [
             port.binding
             for service in self._cluster.store.services()
+            if not service.is_passive  # in a rename, it has the ports of the service that gets the clients
             for port in service.endpoint.ports
             if port.publish_mode is PublishMode.INGRESS
         ]
@@ -152,7 +162,8 @@ class StateRules:
                 self._counted.add(service.id)
             # Managers apply a lowered limit only when another task ends.
             limit = self._limits[service.id] = max(limit, self._limits.get(service.id, 0))
-            for slot, tasks in self._cluster.store.slots(service.id).items():
+            for slot, stored in self._cluster.store.slots(service.id).items():
+                tasks = [task for task in stored if task.id not in self._causes]
                 ended = [task for task in tasks if _has_ended(task)]
                 # One ended task may be kept until the restart delay is over. With `max_attempts`, only ended tasks
                 # count towards the limit, not tasks that are still stopping.
@@ -196,7 +207,7 @@ class StateRules:
         for service in self._cluster.store.services():
             if service.spec.mode.is_job:
                 self._check_job(service)
-            else:
+            elif service.release is None or not service.release.is_one_shot:
                 self._check_service(service)
         for node in self._cluster.store.nodes():
             agent = self._world.agents[node.id]

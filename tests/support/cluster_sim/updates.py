@@ -114,7 +114,7 @@ def _replaced(store: Store, made: Task, changes: dict[str, Event]) -> list[Task]
     found = []
     for task in (*store.tasks_of_slot(*key), *gone):
         before = changes[task.id].old if task.id in changes else task
-        if not isinstance(before, Task):
+        if not isinstance(before, Task) or before.is_canary:  # a canary does not fill its slot
             continue
         was_there = max(before.desired_state, before.status.state) <= TaskState.RUNNING
         lived = was_there and task.status.state <= TaskState.SHUTDOWN

@@ -29,8 +29,11 @@ _MAX_TRUSTED_HOPS = 3
 _SMALL_BODY = 32_000
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _GATEWAY = re.compile(r"([a-z0-9][a-z0-9.-]*):[0-9]+")
-_POOL = "pool-max-conn -1 pool-purge-delay 5s"
-"""HAProxy's defaults. Version 2.6 lacks them after `add server`, and would open a connection for each request."""
+_POOL = "pool-max-conn -1 pool-purge-delay 500ms"
+"""Closes idle connections before the tasks do, as gunicorn does after 2 s: a request at that moment would fail.
+
+Without both options, version 2.6 opens a connection for each request to a server from `add server`.
+"""
 _CHECKS = "check inter 30s fastinter 1s downinter 1s fall 3 rise 1 observe layer4 error-limit 1"
 """Failed connections count as failed checks, so regular checks can be rare."""
 _ERRORS = {

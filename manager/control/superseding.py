@@ -75,6 +75,9 @@ def note_change(tx: Transaction, before: Service | None, after: Service | None, 
     if after is not None and after.release is not None:
         tx.change(after, release=None)
     members = () if release is None else release.services if after is None else changed_services(release)
+    if release is not None and is_past_watch(release):
+        # Only removals are left, and those of other services must still happen.
+        members = [member for member in members if member.is_removed_last and after is not None]
     if release is not None and any(member.name == name for member in members):
         message = f"{by or 'a user'} has {'changed' if after else 'removed'} the service"
         supersede(tx, release, ReleaseCause(Cause.CHANGED, message, name))

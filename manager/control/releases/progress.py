@@ -71,6 +71,8 @@ class Judge:
         spec = unpacked(release.specs).wanted.get(member.name)
         if service is None and spec is None:
             return self._of_removed(member)
+        if is_past_watch(release) and spec is not None and not has_mark(release, service):
+            return Verdict(Progress.DONE)  # a user has changed or removed it since
         if service is None or spec is None or not has_mark(release, service):
             return self._before_its_turn(member, spec)
         if not is_past_watch(release):
@@ -122,9 +124,28 @@ class Judge:
             return Verdict(Progress.WAITING, [f"the backup of {name}" for name in volumes], active_until=active_until)
         if spec is not None:
             return Verdict(Progress.WAITING, self._awaited_by(member, spec))
-        if member.is_removed_last and not is_past_watch(release):
+        if not member.is_removed_last:
+            return Verdict(Progress.WAITING)
+        if not is_past_watch(release):
             return Verdict(Progress.WAITING, [_THE_WATCH])
-        return Verdict(Progress.WAITING)
+        if self._services[member.name].is_passive:
+            return Verdict(Progress.WAITING)
+        return Verdict(Progress.WAITING, [f"the old tasks of {name}" for name in self._with_open_requests()])
+
+    def _with_open_requests(self) -> list[str]:
+        """Return the services whose old tasks may still need a service that the release removes."""
+        names = []
+        for member in changed_services(self._release):
+            service = self._services.get(member.name)
+            if not member.is_removed_last:
+                is_retiring = self._verdicts[member.name].progress is Progress.RETIRING
+            elif service is None:
+                is_retiring = self._of_removed(member).progress is Progress.RETIRING
+            else:
+                is_retiring = service.is_passive
+            if is_retiring:
+                names.append(member.name)
+        return names
 
     def _awaited_by(self, member: ReleasedService, spec: ServiceSpec) -> list[str]:
         """Return the names of the services for which a service must wait before it gets `spec`."""

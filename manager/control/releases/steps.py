@@ -107,16 +107,8 @@ def _advance_running(
         return None
     cause = leader.watches.observe(tx, release, verdicts, now)
     if cause is None and leader.watches.has_passed(release, verdicts, now):
-        _end_watch(tx, release, leader.ids, now)
+        tx.change(release, watch=replace(release.watch, is_over=True))
     return cause
-
-
-def _end_watch(tx: Transaction, release: Release, ids: IdSource, now: int) -> None:
-    """Store the end of the watch with the removals, because from then on any other change ends the release."""
-    assert release.watch is not None
-    release = tx.change(release, watch=replace(release.watch, is_over=True))
-    due = {member.name: Verdict(Progress.WAITING) for member in release.services if member.is_removed_last}
-    _send_due(tx, release, due, ids, now)
 
 
 def _advance_revert(
@@ -179,6 +171,14 @@ def cancel_release(tx: Transaction, stack: str, by: str) -> str:
         _fail(tx, release, ReleaseCause(Cause.CANCELLED, f"the release was cancelled by {by or 'a user'}"))
     halt_one_shots(tx, stack, stops_running=True)
     return release.id
+
+
+def finish_early(tx: Transaction, release: Release, ids: IdSource, now: int) -> None:
+    """End a release that is past its watch. Remove services now, and let the old tasks stop by themselves."""
+    for member in release.services:
+        if member.is_removed_last:
+            send(tx, release, member, tx.service_by_name(member.name), ids, now)
+    tx.change(_stored(tx, release), state=State.SUCCEEDED)
 
 
 def send(
@@ -255,8 +255,10 @@ def _update(
 
 
 def _keeps_old_tasks(release: Release, member: ReleasedService) -> bool:
-    """Return whether a failure of the release would bring the service's old version back."""
-    if release.watch is None or release.state == State.REVERTING or release.options.revert == Revert.NEVER:
+    """Return whether the service's old version stays until the new one has proved itself."""
+    if release.watch is None or release.state == State.REVERTING:
+        return False
+    if release.options.revert == Revert.NEVER and not release.is_rollback:
         return False
     return not member.is_one_shot and member.name not in release.options.keep_paused
 

@@ -35,7 +35,7 @@ from manager.control.releases.expiry import next_expiry
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.renames import check_handovers
-from manager.control.releases.steps import send
+from manager.control.releases.steps import finish_early, send
 from manager.control.superseding import set_expiry, supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
@@ -154,7 +154,7 @@ def _store_release(
     stack = request.stack
     active = active_release(tx, stack)
     if active is not None and is_past_watch(active):
-        tx.change(active, state=State.SUCCEEDED)  # its old tasks stop by themselves
+        finish_early(tx, active, ids, now)
         active = None
     expiry = expiry_of(tx, stack)
     if active is None and not services_of(tx, stack):

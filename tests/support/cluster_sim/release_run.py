@@ -30,6 +30,7 @@ from manager.orchestrator.restart import may_still_run
 from manager.queries.releases import (
     active_release,
     changed_services,
+    has_mark,
     is_past_watch,
     newest_release,
     services_of,
@@ -260,6 +261,8 @@ class ReleaseSimulation:
             services = services_of(self._view, "shop")
             for name in (member.name for member in changed_services(release) if not member.spared):
                 found, wanted = services.get(name), specs.get(name)
+                if is_past_watch(release) and wanted and not has_mark(release, found):
+                    continue  # a user has changed it while the old tasks stopped
                 assert (found and _version(found.spec)) == (wanted and _version(wanted)), (
                     f"release {release.number} is {release.state}, but {name} has another spec"
                 )

@@ -34,6 +34,8 @@ class Shop(SmallCluster):
         self.started: list[tuple[str, str]] = []
         """The service and the image of each task that has been started."""
         self.release_writes: Counter[int] = Counter()
+        self.keeps_running: set[str] = set()
+        """The ids of tasks that do not stop, as if they had open requests."""
         self._since: dict[str, int] = {}
 
     def _commit(self, changes: Sequence[Change]) -> None:
@@ -53,7 +55,7 @@ class Shop(SmallCluster):
         for _ in range(seconds):
             self.wait(1)
             for task in list(self.store.tasks()):
-                if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:
+                if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING and task.id not in self.keeps_running:
                     self._run_task(task)
 
     def _run_task(self, task: Task) -> None:

@@ -12,7 +12,6 @@ from core.model import (
     PublishMode,
     ResourceRequirements,
     Resources,
-    RestartPolicy,
     ServiceSpec,
     TaskState,
 )
@@ -135,25 +134,37 @@ def test_rollback_to_an_interrupted_rename_gives_the_clients_to_one_service(site
     assert all(of_route == of_port and len(set(of_port)) == 1 for of_route, of_port in site.seen)
 
 
-def test_end_of_the_watch_and_the_removal_are_one_entry(site: Site):
-    """A user's change between two entries would end the release as a success, and leave the old service."""
-    states = set()
-    site.send(front("site", "web:2"), prune=True)
-    site.follower.watch(lambda _: states.add((release_of(site, 2).watch.is_over, "web" in site.images())))
-    site.finish(2)
-    assert states == {(False, True), (True, False)}
+def while_old_tasks_retire(site: Site) -> None:
+    """Deploy a web that no longer needs its cache, until the watch is over and the old tasks have open requests."""
+    site.deploy(front("web", "web:1"), app("cache", "cache:1"))
+    site.send(front("web", "web:2"), prune=True)
+    site.keeps_running = {task.id for task in site.running(site.named("web").id) if not task.is_canary}
+    site.run(25)
+    assert (release_of(site, 2).watch.is_over, release_of(site, 2).state) == (True, State.RUNNING)
 
 
-def test_failure_of_a_renamed_service_counts_after_its_task_was_deleted(site: Site):
-    site.write(lambda tx: tx.change(tx.cluster, spec=replace(tx.cluster.spec, task_history_limit=0)))
-    spec = front("site", "web:2")
-    site.send(replace(spec, task=replace(spec.task, restart=RestartPolicy(delay=0))), prune=True)
-    site.run(5)
-    site.change_leader()
-    site.settle()  # the next check of the release is a few milliseconds away
-    site.report(site.serving("site")[0], TaskState.FAILED, 1)
-    release = site.finish(2)
-    assert (release.state, release.cause.code) == (State.REVERTED, Cause.TASK_FAILED)
+def test_pruned_service_stays_until_the_old_tasks_have_stopped():
+    site = Site()
+    while_old_tasks_retire(site)
+    assert site.of_name("cache") == ["cache:1"]
+    site.keeps_running = set()
+    assert site.finish(2).state == State.SUCCEEDED
+    assert "cache" not in site.images()
+
+
+@pytest.mark.parametrize("change", ["update", "deployment"])
+def test_change_after_the_watch_does_not_prevent_the_removal(change: str):
+    site = Site()
+    while_old_tasks_retire(site)
+    if change == "update":
+        site.update(site.named("web").id, front("web", "web:3"))
+    else:
+        site.send(front("web", "web:3"))
+    site.keeps_running = set()
+    site.run(60)
+    assert release_of(site, 2).state == State.SUCCEEDED
+    assert "cache" not in site.images()
+    assert site.running_images("web") == ["web:3"] * 2
 
 
 def test_failed_migration_leaves_the_pruned_service_alone():

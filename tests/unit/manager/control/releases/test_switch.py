@@ -75,7 +75,7 @@ def test_crash_in_the_watch_switches_back_to_the_same_tasks(site: Site):
 
 def test_rollback_is_a_switch_too(site: Site):
     site.deploy(web("web:2"))
-    assert site.deploy(is_rollback=True).state == State.SUCCEEDED
+    assert site.deploy(is_rollback=True, revert=Revert.NEVER).state == State.SUCCEEDED  # as the command sends it
     assert versions_seen(site) == [OLD, NEW, OLD]
     assert site.named("web").update_status.state is UpdateState.ROLLBACK_COMPLETED
 

@@ -6113,10 +6113,16 @@ class ReleaseWatch(_message.Message):
     ERRORS_BEFORE_FIELD_NUMBER: _builtins.int
     HAS_COUNTS_FIELD_NUMBER: _builtins.int
     IS_OVER_FIELD_NUMBER: _builtins.int
+    WITHDRAWN_FIELD_NUMBER: _builtins.int
+    OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     requests_before: _builtins.int
     errors_before: _builtins.int
     has_counts: _builtins.bool
     is_over: _builtins.bool
+    @_builtins.property
+    def withdrawn(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def old_clients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -6124,10 +6130,12 @@ class ReleaseWatch(_message.Message):
         errors_before: _builtins.int = ...,
         has_counts: _builtins.bool = ...,
         is_over: _builtins.bool = ...,
+        withdrawn: _abc.Iterable[_builtins.str] | None = ...,
+        old_clients: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "has_counts", b"has_counts", "is_over", b"is_over", "requests_before", b"requests_before"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "has_counts", b"has_counts", "is_over", b"is_over", "old_clients", b"old_clients", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -116,6 +116,10 @@ class ReleaseWatch:
     has_counts: bool = False
     is_over: bool = False
     """Whether the new version has passed. From then on, nothing is reverted."""
+    withdrawn: tuple[str, ...] = ()
+    """The ids of the services to be removed, once only `old_clients` reach them. The watch shows who misses them."""
+    old_clients: tuple[str, ...] = ()
+    """The ids of the tasks that the release replaces or removes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,7 +53,9 @@ def settings_of(network: Network, cluster: Cluster | None) -> NetworkSettings:
     )
 
 
-def entries_of(service: Service, ingress: set[str], shared: Collection[str] = ()) -> dict[str, NetworkService]:
+def entries_of(
+    service: Service, ingress: set[str], shared: Collection[str] = (), old_clients: tuple[str, ...] = ()
+) -> dict[str, NetworkService]:
     """Return the service's entry in each network. A service that waits for its virtual IP has no entry.
 
     In the networks that its team shares with others, its aliases are private.
@@ -64,7 +66,6 @@ def entries_of(service: Service, ingress: set[str], shared: Collection[str] = ()
     aliases = {reference.network_id: reference.aliases for reference in service.spec.task.networks}
     labels = service.spec.labels
     is_dnsrr = (service.spec.endpoint or EndpointSpec()).mode is EndpointMode.DNSRR
-    old_clients = service.canary.old_clients if service.canary else ()
     entries = {
         network_id: NetworkService(
             service.id,

@@ -34,7 +34,13 @@ from manager.networks.network_entries import (
     tunnel_of,
 )
 from manager.networks.network_log import NetworkLog
-from manager.queries.clients import has_given_up_clients, may_get_clients, with_affected_tasks
+from manager.queries.clients import (
+    has_given_up_clients,
+    may_get_clients,
+    old_clients_of,
+    with_affected_tasks,
+    with_withdrawals,
+)
 from manager.queries.encryption import can_encrypt
 from manager.queries.teams import shared_networks
 from manager.state.store import Event, EventKind, View
@@ -101,7 +107,7 @@ class NetworkTable:
         """Apply the events of the log entry `version`. `view` is the state after this entry."""
         effect = Effect()
         changed: set[str] = set()
-        events = with_affected_tasks(view, tuple(events))
+        events = with_withdrawals(view, with_affected_tasks(view, tuple(events)))
         if any(isinstance(event.object, Team) for event in events):  # it decides which names are private
             events = [*events, *_updates_of_all_members(view)]
         ingress = set(self._ingress)
@@ -215,7 +221,8 @@ class NetworkTable:
                 return self._update_service(item, {}, version)
             network_ids = (reference.network_id for reference in item.spec.task.networks)
             shared = shared_networks(view, item.spec.name, network_ids)
-            return self._update_service(item, entries_of(item, self._ingress, shared), version)
+            entries = entries_of(item, self._ingress, shared, old_clients_of(view, item))
+            return self._update_service(item, entries, version)
         return set()
 
     def _observe_node(self, event: Event, node: Node, view: View, version: int, effect: Effect) -> set[str]:
@@ -271,11 +278,11 @@ class NetworkTable:
         if not task.addresses and task.id not in self._peers:
             return set()
         node = view.node(task.node_id) if view is not None else None
-        is_allowed = view is None or may_get_clients(view, task)
+        is_former = view is not None and has_given_up_clients(view, task)
+        is_allowed = view is None or (may_get_clients(view, task) and not is_former)
         shared = shared_networks(view, task.service_name, (one.network_id for one in task.addresses)) if view else ()
         peers = {}
-        if view is not None and node is not None:
-            is_former = has_given_up_clients(view, task)
+        if node is not None:
             peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed, shared, is_former), node)
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         is_withheld = peers and not is_allowed and task.desired_state < TaskState.SHUTDOWN

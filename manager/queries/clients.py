@@ -3,8 +3,11 @@
 from collections.abc import Sequence
 from itertools import islice
 
-from core.model import Service, Task, TaskState
+from core.model import Release, Service, StoreObject, Task, TaskState
+from core.settings.labels import STACK
+from core.settings.releases import State
 from core.settings.service import settings_of
+from manager.queries.releases import newest_release
 from manager.queries.sidecars import may_serve, with_main_tasks
 from manager.queries.tasks import is_live, is_running, neighbours
 from manager.state.store import Event, EventKind, View
@@ -38,10 +41,42 @@ def may_get_clients(view: View, task: Task) -> bool:
     return has_active_version(view.service(task.service_id), task) and may_serve(view, task)
 
 
+def old_clients_of(view: View, service: Service) -> tuple[str, ...]:
+    """Return the ids of the tasks that keep reaching those with `has_given_up_clients`."""
+    release = _release_of(view, service)
+    if release is not None and release.watch is not None and service.id in _withdrawn_by(release):
+        return release.watch.old_clients
+    return service.canary.old_clients if service.canary else ()
+
+
 def has_given_up_clients(view: View, task: Task) -> bool:
-    """Return whether the task is an old one of a service whose clients have switched."""
+    """Return whether the task is an old one of a service whose clients have switched, or whose name is withdrawn."""
     service = view.service(task.service_id)
-    return service is not None and is_switched(service) and not task.is_canary
+    if service is None:
+        return False
+    return service.id in _withdrawn_by(_release_of(view, service)) or (is_switched(service) and not task.is_canary)
+
+
+def _release_of(view: View, service: Service) -> Release | None:
+    stack = service.spec.labels.get(STACK)
+    return newest_release(view, stack) if stack else None
+
+
+def _withdrawn_by(release: StoreObject | None) -> set[str]:
+    if isinstance(release, Release) and release.state == State.RUNNING and release.watch is not None:
+        return set(release.watch.withdrawn)
+    return set()
+
+
+def with_withdrawals(view: View, events: Sequence[Event]) -> Sequence[Event]:
+    """Return `events`, followed by events without a change for services whose withdrawal begins or ends."""
+    found = list(events)
+    for event in events:
+        for service_id in sorted(_withdrawn_by(event.object) ^ _withdrawn_by(event.old)):
+            if (service := view.service(service_id)) is not None:
+                found.append(Event(EventKind.UPDATE, service, service))
+                found += [Event(EventKind.UPDATE, task, task) for task in view.tasks_of_service(service_id)]
+    return found
 
 
 def has_switched(event: Event) -> bool:

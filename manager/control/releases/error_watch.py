@@ -12,9 +12,11 @@ _FEWEST_ERRORS = 10
 """Fewer errors never fail a release. The counts are judged many times, so a significance test alone would not do."""
 _LEAST_RISE = 0.05
 """The share of failed requests must rise by this much. On a busy site, a tiny rise is significant too."""
+_FAILING_SHARE = 0.05
+"""With a larger share of errors before the release, a site counts as failing."""
 _FEWEST_REQUESTS_BEFORE = 20
 _RECOVERY = 10 * SECOND
-"""The time (ns) in which programs may still fail after an announced outage, until they have reconnected."""
+"""The time (ns) in which programs may still fail after an outage, until they have reconnected."""
 
 
 def with_counts_before(watch: ReleaseWatch, routing: RoutingStatus, totals: Sequence[RouteCounts]) -> ReleaseWatch:
@@ -49,10 +51,12 @@ def excess_of_errors(counts: RouteCounts, before: ReleaseWatch) -> str:
 class ErrorWatch:
     """Counts a stack's requests while all its services serve the new version. A new leader begins again."""
 
-    def __init__(self, duration: int, follows_outage: bool, now: int) -> None:
+    def __init__(self, before: ReleaseWatch, duration: int, follows_outage: bool, now: int) -> None:
         """`duration` is in nanoseconds."""
         self.ends_at = now + duration
-        delay = _RECOVERY if follows_outage else REPORT_DELAY
+        self._before = before
+        self._was_failing = before.errors_before > _FAILING_SHARE * before.requests_before
+        delay = _RECOVERY if follows_outage or self._was_failing else REPORT_DELAY
         self._counts_from = now + min(delay, duration // 2)
         self._totals: Mapping[str, RouteCounts] = {}
         self.counts = RouteCounts()
@@ -63,3 +67,13 @@ class ErrorWatch:
             for service_id, total in totals.items():
                 self.counts += total - self._totals.get(service_id, total)
         self._totals = totals
+
+    def excess(self, now: int) -> str:
+        """Return why the counts fail the release; empty if they do not.
+
+        If the site was failing, the release may be its repair. Requests that have hung since then fail in the watch, so
+        only a majority of errors at its end counts.
+        """
+        if self._was_failing and (now < self.ends_at or not self.counts.mostly_fail):
+            return ""
+        return excess_of_errors(self.counts, self._before)

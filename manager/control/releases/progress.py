@@ -14,7 +14,9 @@ from manager.control.releases.service_progress import ServiceJudge, Verdict
 from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
 from manager.orchestrator.restart import may_still_run, stop_limit
-from manager.queries.clients import drain_timeout_of, is_switching
+from manager.orchestrator.rollout import DEFAULT_MONITOR
+from manager.orchestrator.update_status import config_of
+from manager.queries.clients import drain_timeout_of, is_switching, listens
 from manager.queries.finding import ADVISORIES, OF_HOSTS
 from manager.queries.handover import rivals_of
 from manager.queries.releases import (
@@ -91,7 +93,7 @@ class Judge:
             return replace(verdict, progress=_OF_REVERT.get(verdict.progress, Progress.REVERTING))
         if release.state == State.REVERTING and needs_revert(release, member, service):
             if service is not None and earlier is None:
-                return Verdict(Progress.WAITING, self._unready_rivals(service))
+                return Verdict(Progress.WAITING, self._unready_rivals(service) or self._clients_in_revert(service))
             return Verdict(Progress.WAITING, self._port_holders(earlier))
         return Verdict(Progress.REVERTED if earlier is None and service is None else Progress.UNTOUCHED)
 
@@ -101,6 +103,25 @@ class Judge:
             return []
         unready = [rival for rival in rivals_of(self._view, service) if not self._serves(rival)]
         return [rival.spec.name for rival in unready if self._has_replicas_after_revert(rival)]
+
+    def _clients_in_revert(self, added: Service) -> list[str]:
+        """Return the services whose reverted tasks may still need a service that the release has added.
+
+        Return none if another service may need what this one has, so that they cannot wait for each other.
+        """
+        members = changed_services(self._release)
+        if self._release.watch is None or rivals_of(self._view, added) or any(item.conflict for item in members):
+            return []
+        earlier = unpacked(self._release.specs).earlier
+        names = []
+        for member in members:
+            service = self._services.get(member.name)
+            if service is None or member.spared or member.name not in earlier:
+                continue
+            is_due = needs_revert(self._release, member, service) and not self._port_holders(earlier[member.name])
+            if is_due or self._while_tasks_stop(service.id).progress is Progress.RETIRING:
+                names.append(member.name)
+        return names
 
     def _serves(self, service: Service) -> bool:
         return any(is_healthy(self._view, task) for task in self._view.tasks_of_service(service.id))
@@ -127,10 +148,17 @@ class Judge:
         if not member.is_removed_last:
             return Verdict(Progress.WAITING)
         if not is_past_watch(release):
-            return Verdict(Progress.WAITING, [_THE_WATCH])
+            return Verdict(Progress.WAITING, [_THE_WATCH], watch_time=self._watch_time_of_removal(member))
         if self._services[member.name].is_passive:
             return Verdict(Progress.WAITING)
         return Verdict(Progress.WAITING, [f"the old tasks of {name}" for name in self._with_open_requests()])
+
+    def _watch_time_of_removal(self, member: ReleasedService) -> int:
+        """Return how long (ns) the stack must work without the service; 0 if it can have no clients."""
+        service = self._services[member.name]
+        if self._release.options.revert == Revert.NEVER or not listens(self._view, service):
+            return 0
+        return config_of(self._view, service).monitor or DEFAULT_MONITOR
 
     def _with_open_requests(self) -> list[str]:
         """Return the services whose old tasks may still need a service that the release removes."""

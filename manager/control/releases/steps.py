@@ -12,15 +12,15 @@ from core.ids import IdSource
 from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec, TaskState
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Action, Cause, Progress, Revert, Spared, State
-from core.settings.updates import MAX_SWITCHED
 from manager.control.kinds import writes_of
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
+from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.planning import with_credentials
 from manager.control.releases.progress import READY, Judge, needs_revert, stalled
 from manager.control.releases.renames import hand_over, takes_over
 from manager.control.releases.service_progress import Verdict, is_past_timeout
-from manager.control.releases.watch import Watches
+from manager.control.releases.watch import Watches, withdraw_names
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
@@ -37,7 +37,7 @@ from manager.queries.releases import (
     target_of,
     unpacked,
 )
-from manager.queries.tasks import is_live, is_running, replaces_tasks
+from manager.queries.tasks import is_live, replaces_tasks
 from manager.queries.teams import team_of
 from manager.routing.switch import begin_switch
 from manager.state.store import KINDS, PENDING, Transaction, View
@@ -103,6 +103,7 @@ def _advance_running(
             _finish(tx, release)
         return None
     hand_over(tx, release, [name for name, verdict in verdicts.items() if verdict.progress not in READY])
+    withdraw_names(tx, release, verdicts)
     if tx.mark > mark or leader.watches is None:
         return None
     cause = leader.watches.observe(tx, release, verdicts, now)
@@ -210,25 +211,7 @@ def send(
         is_passive=is_passive or stored.is_passive,
     )
     if service is not None and _keeps_old_tasks(release, member):
-        begin_switch(tx, service, stored, _outgoing_tasks(tx, release), now)
-
-
-def _outgoing_tasks(view: View, release: Release) -> tuple[str, ...]:
-    """Return the ids of the running tasks that the release replaces or removes, without those of large services."""
-    wanted = unpacked(release.specs).wanted
-    services = services_of(view, release.stack)
-    found: list[str] = []
-    for member in changed_services(release):
-        service = services.get(member.name)
-        if service is None or member.is_one_shot:
-            continue
-        tasks = [task for task in view.tasks_of_service(service.id) if is_live(task) and is_running(view, task)]
-        if member.name in wanted:
-            new_spec = replace(wanted[member.name].task, force_update=service.spec.task.force_update)
-            tasks = [task for task in tasks if replaces_tasks(task.spec, new_spec)]
-        if len(tasks) <= MAX_SWITCHED:
-            found += [task.id for task in tasks]
-    return tuple(sorted(found))
+        begin_switch(tx, service, stored, outgoing_tasks(tx, release), now)
 
 
 def _author_of(release: Release) -> str:

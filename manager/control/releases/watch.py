@@ -1,12 +1,14 @@
 """Decides when a release has passed its watch, and fails it if its routes give more errors."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from core.model import Release, ReleaseCause
 from core.model.traffic import RouteCounts, RoutingStatus
-from core.settings.releases import Cause, Progress
+from core.settings.releases import Cause, Progress, Revert
 from core.settings.service import settings_of
-from manager.control.releases.error_watch import ErrorWatch, excess_of_errors, with_counts_before
+from manager.control.releases.error_watch import ErrorWatch, with_counts_before
+from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.progress import READY
 from manager.control.releases.service_progress import Verdict
 from manager.queries.releases import changed_services, is_first, services_of
@@ -44,11 +46,11 @@ class Watches:
         release_id, errors = self._errors.get(release.stack, ("", None))
         if errors is None or release_id != release.id:
             duration = max((verdict.watch_time for verdict in verdicts.values()), default=0)
-            errors = ErrorWatch(duration, any(verdict.was_down for verdict in verdicts.values()), now)
+            errors = ErrorWatch(release.watch, duration, any(verdict.was_down for verdict in verdicts.values()), now)
             self._errors[release.stack] = release.id, errors
         errors.observe(self._totals(view, release), now)
-        if message := excess_of_errors(errors.counts, release.watch):
-            return ReleaseCause(Cause.ERRORS, f"{message}; see `pyswarm stack logs {release.stack}`")
+        if message := errors.excess(now):
+            return _cause_of_errors(release, message)
         return None
 
     def has_passed(self, release: Release, verdicts: Mapping[str, Verdict], now: int) -> bool:
@@ -65,6 +67,27 @@ class Watches:
             traffic = self._traffic(service.id)
             found[service.id] = traffic.stable + traffic.canary
         return found
+
+
+def withdraw_names(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict]) -> None:
+    """Once the new version serves, let only old tasks reach the services that the release will remove."""
+    assert release.watch is not None
+    services = services_of(tx, release.stack)
+    leaving = [services[item.name].id for item in release.services if item.is_removed_last and item.name in services]
+    if not leaving or release.watch.withdrawn or release.options.revert == Revert.NEVER:
+        return
+    if _has_all_servers(release, verdicts) and _judges_routes(tx, release):
+        watch = replace(release.watch, withdrawn=tuple(leaving), old_clients=outgoing_tasks(tx, release))
+        tx.change(release, watch=watch)
+
+
+def _cause_of_errors(release: Release, message: str) -> ReleaseCause:
+    assert release.watch is not None
+    advice = f"see `pyswarm stack logs {release.stack}`"
+    if release.watch.withdrawn:
+        names = ", ".join(item.name for item in release.services if item.is_removed_last)
+        advice = f"check whether it still uses {names}, which the release removes, and {advice}"
+    return ReleaseCause(Cause.ERRORS, f"{message}; {advice}")
 
 
 def _judges_routes(view: View, release: Release) -> bool:

@@ -7,6 +7,7 @@ from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.direct.history import read_record
 from pyswarm.client.deployment.direct.rollback import restored_lines, roll_back_directly
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.outages import outages_of_moves, outages_of_networks
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import (
     NOTHING_CHANGED,
@@ -60,6 +61,7 @@ def roll_back_stack(
         raise OperationFailed(error.reason) from None
     proposal = release_proposal(entries)
     across_restarts(lambda: check_change(client, proposal, reporter.warn_once), NOTHING_CHANGED, reporter.warn)
+    _warn_of_outages(entries, specs_of(before), networks, reporter)
     if options.with_registry_auth:
         request["RegistryAuth"] = {
             item["Name"]: registry_headers(client, image_of(item["Spec"]), True, reporter)[REGISTRY_AUTH]
@@ -76,6 +78,20 @@ def roll_back_stack(
     if skipped := response.get("Skipped"):
         reporter.warn(f"Not rolled back, because they would run again: {', '.join(skipped)}. --run-jobs includes them")
     ReleaseWait(client, stack, before, options, reporter).run(response.get("Release"))
+
+
+def _warn_of_outages(
+    entries: list[api.ReleasedService],
+    specs: Mapping[str, api.ServiceSpec],
+    networks: Mapping[str, str],
+    reporter: Reporter,
+) -> None:
+    """Warn of routes, ports and networks that change their services. `specs` has the stack's present specs."""
+    removed = {item["Name"] for item in entries if item["Action"] == Action.REMOVE}
+    desired = {name: spec for name, spec in specs.items() if name not in removed}
+    desired |= {item["Name"]: item["Spec"] for item in entries if "Spec" in item and item["Name"] not in removed}
+    for text in (*outages_of_moves(specs, desired), *outages_of_networks(specs, desired, networks)):
+        reporter.warn(text)
 
 
 def _changes(

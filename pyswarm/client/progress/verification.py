@@ -18,8 +18,7 @@ _PERIOD = 2.0
 _ROUTE_PERIOD = 0.4
 """The same while only routes are awaited."""
 _MAX_URLS = 10
-_NOT_READY = "not-ready"
-_START_KINDS, _QUIET_START = ("starting", "dependency", _NOT_READY), 30.0
+_START_KINDS, _QUIET_START = ("starting", "dependency", "not-ready"), 30.0
 """Warnings of these kinds are usual while a program starts, so a display omits them for this many seconds."""
 _UNRELATED = ("rolled-back", "name", "host", "daemon")
 """The kinds of warnings that do not show whether the present tasks work."""
@@ -121,8 +120,6 @@ class Verification:
 
     def _lines_of(self, finding: api.Finding, prefix: str, before: Mapping[_Key, str]) -> Iterator[Line]:
         """Yield the lines of one problem. `before` has the texts that logs have got for the last display."""
-        if finding["Kind"] == _NOT_READY and finding["Severity"] != ERROR:
-            finding = {**finding, "Details": []}  # the output of a program that still starts shows no problem
         message, *rest = lines_of(finding)
         output_key = _without_numbers(message), True
         for position, text in enumerate([message if finding["Kind"] == VOLUME else prefix + message, *rest]):

@@ -65,8 +65,10 @@ def progress_of(item: api.ReleasedService) -> str:
     match item["Progress"]:
         case Progress.WAITING if item["Name"] in item.get("WaitsFor", ()):
             return "waits for its run in an earlier release"
+        case Progress.WAITING if item.get("WaitsFor"):
+            return f"waits for {', '.join(item['WaitsFor'])}"
         case Progress.WAITING:
-            return f"waits for {', '.join(item['WaitsFor'])}" if item.get("WaitsFor") else "starting"
+            return "removing" if item["Action"] == Action.REMOVE else "starting"
         case Progress.UPDATING:
             return tasks
         case Progress.WATCHING:

@@ -1,5 +1,6 @@
 """`plan` and `deploy` under the release policy `safe`: outages, volumes of other stacks, a change of the policy."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -158,3 +159,16 @@ async def test_plan_says_which_service_cannot_be_pruned_last(pyswarm: PyswarmCli
     assert outages(planned) == [
         "! shop_db is removed before the other services change, because shop_postgres needs its volume shop_data"
     ]
+
+
+async def test_port_that_moves_between_two_services_is_announced_also_by_a_rollback(pyswarm: PyswarmCli):
+    async def deploy(owner: str) -> Result:
+        services = {name: {"image": name, "healthcheck": {"test": "true"}} for name in ("proxy", "web")}
+        services[owner]["ports"] = ["8080:80"]
+        text = json.dumps({"services": services})
+        return await pyswarm("stack", "deploy", "--resolve-image=never", "-c-", "shop", stdin=text)
+
+    await pyswarm("update", "--release-policy", "safe")
+    await deploy("proxy")
+    assert "! port 8080 is down until shop_web is ready" in (await deploy("web")).stderr
+    assert "! port 8080 is down until shop_proxy is ready" in (await pyswarm("stack", "rollback", "-d", "shop")).stderr

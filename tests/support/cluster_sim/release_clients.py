@@ -9,7 +9,7 @@
 from collections import Counter
 from collections.abc import Iterable
 
-from core.model import Task, TaskState
+from core.model import NetworkPeer, Task, TaskState
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.networks.ingress_state import IngressTable
@@ -70,10 +70,16 @@ class ClientRules:
                 task_ids[PORT] += [backend.task_id for backend in port.backends]
         for peers in self._networks._peers.values():
             peer = peers.get(NETWORK)
-            service = self._store.service(peer.service_id) if peer and peer.serving else None
+            service = self._store.service(peer.service_id) if peer and self._leads_to(peer) else None
             if service is not None:
                 task_ids.setdefault(service.spec.name, []).append(peer.task_id)
         return {address: list(map(self._store.task, ids)) for address, ids in task_ids.items()}
+
+    def _leads_to(self, peer: NetworkPeer) -> bool:
+        """Return whether the service's name leads to the peer, for a withdrawn service at least for old clients."""
+        release = newest_release(self._store, "shop")
+        is_withdrawn = release is not None and release.watch is not None and peer.service_id in release.watch.withdrawn
+        return peer.serving or (is_withdrawn and peer.serves_old_clients)
 
     def _check_outage(self, address: str, tasks: list[Task]) -> None:
         """`tasks` are those that the address has led to until this entry."""

@@ -227,7 +227,7 @@ class ReleaseSimulation:
         if release.backups:
             most += 2  # their request, and their result
         if release.watch is not None:
-            most += 2  # the counts from before the release, and the end of the watch
+            most += 3  # the counts from before the release, the withdrawal of names, and the end of the watch
         assert self._writes[release.id] <= most, f"release {release.number} is written again and again"
 
     def _check_task(self, task: Task, old: Task | None) -> None:

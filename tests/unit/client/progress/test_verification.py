@@ -97,9 +97,10 @@ def log_of(kind: str, severity: str, seconds: int) -> list[str]:
     return [" ".join(line.split()[1:]) for line in written.splitlines()]
 
 
-def test_slow_start_gives_one_late_warning_without_output():
+def test_slow_start_gives_one_late_warning_with_its_output():
     assert log_of("not-ready", "warning", 30) == []
-    assert log_of("not-ready", "warning", 90) == ["after 32s", "look"]
+    message, *output, remedy = log_of("not-ready", "warning", 90)
+    assert (message, len(output), remedy) == ("after 32s", 5, "look")
 
 
 def test_log_gets_no_single_lines_of_growing_output():

@@ -24,8 +24,8 @@ from tests.unit.manager.control.releases.site import Site, app
 OLD = ["web:1"] * 2
 
 
-def front(name: str, image: str) -> ServiceSpec:
-    return app(name, image, 2, host="shop.test", port=8080)
+def front(name: str, image: str, **fields) -> ServiceSpec:
+    return app(name, image, 2, host="shop.test", port=8080, **fields)
 
 
 @pytest.fixture
@@ -146,7 +146,8 @@ def while_old_tasks_retire(site: Site) -> None:
 def test_pruned_service_stays_until_the_old_tasks_have_stopped():
     site = Site()
     while_old_tasks_retire(site)
-    assert site.of_name("cache") == ["cache:1"]
+    (old_task, _) = map(site.store.task, site.keeps_running)
+    assert site.reached_by(old_task, "cache") == ["cache:1"]
     site.keeps_running = set()
     assert site.finish(2).state == State.SUCCEEDED
     assert "cache" not in site.images()
@@ -165,6 +166,36 @@ def test_change_after_the_watch_does_not_prevent_the_removal(change: str):
     assert release_of(site, 2).state == State.SUCCEEDED
     assert "cache" not in site.images()
     assert site.running_images("web") == ["web:3"] * 2
+
+
+def test_pruned_service_that_is_still_in_use_fails_the_release_and_stays():
+    site = Site()
+    site.deploy(front("web", "web:1"), app("cache", "cache:1"))
+    tasks = site.serving("cache")
+    site.request("web", 200)
+    site.send(front("web", "web:1"), prune=True)
+    site.run(1)
+    assert site.of_name("cache") == []
+    for _ in range(8):
+        site.request("web", 4, errors=4)
+    release = site.finish(2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.ERRORS)
+    assert "check whether it still uses cache" in release.cause.message
+    assert (site.of_name("cache"), site.serving("cache")) == (["cache:1"], tasks)
+
+
+def test_revert_removes_a_renamed_backend_after_the_new_proxy_has_stopped():
+    site = Site()
+    site.deploy(front("web", "web:1", needs="back"), app("back", "back:1"))
+    site.send(front("web", "web:2", needs="api"), app("api", "back:2"), prune=True)
+    site.run(8)
+    site.keeps_running = {task.id for task in site.running(site.named("web").id) if task.is_canary}
+    site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    site.run(5)
+    assert (site.of_route(), site.of_name("api")) == (OLD, ["back:2"])
+    site.keeps_running = set()
+    assert site.finish(2).state == State.REVERTED
+    assert "api" not in site.images()
 
 
 def test_failed_migration_leaves_the_pruned_service_alone():

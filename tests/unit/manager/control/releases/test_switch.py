@@ -364,6 +364,18 @@ def test_version_that_gives_only_errors_is_reverted_within_30_requests(site: Sit
     assert versions_seen(site) == [OLD, NEW, OLD]
 
 
+@pytest.mark.parametrize(("hanging", "state"), [(14, State.SUCCEEDED), (60, State.REVERTED)])
+def test_repair_is_not_reverted_for_requests_that_have_hung_since_the_outage(site: Site, hanging: int, state: State):
+    site.request("web", 166, errors=24)
+    site.send(web("web:2"))
+    for second in range(25):
+        if second < hanging:
+            site.request("web", 8, errors=5)
+        else:
+            site.request("web", 4)
+    assert site.finish(2).state == state
+
+
 def test_errors_of_an_unchanged_proxy_revert_its_backend():
     site = Site()
     site.deploy(web("proxy", needs="back"), app("back", "back:1"))

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from typing import NamedTuple, TypeVar
 
 from core.clock import SECOND
 from core.model import BackupSnapshot
@@ -16,6 +17,7 @@ _PERIOD_FORMATS = {"hourly": "%Y-%j %H", "daily": "%Y-%j", "weekly": "%G-%V", "m
 
 Snapshots = Sequence[BackupSnapshot]
 """Always sorted, with the oldest first."""
+K = TypeVar("K")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +58,21 @@ class Retention:
             return snapshots
         last_of_intervals = {item.at // self.interval: item for item in snapshots}
         return list(last_of_intervals.values())
+
+
+class History(NamedTuple):
+    retention: Retention
+    snapshots: Snapshots
+
+
+def expired_together(histories: Mapping[K, History], now: int) -> dict[K, list[BackupSnapshot]]:
+    """Return the snapshots to delete for each of the partners. A pause stays whole while any of them keeps it."""
+    expired = {key: retention.expired(snapshots, now) for key, (retention, snapshots) in histories.items()}
+    kept_pauses: set[int] = set()
+    for key, history in histories.items():
+        kept = set(history.snapshots).difference(expired[key])
+        kept_pauses.update(item.at for item in kept if item.partners)
+    return {key: [item for item in items if item.at not in kept_pauses] for key, items in expired.items()}
 
 
 def listed(snapshots: Snapshots, owner: str) -> tuple[BackupSnapshot, ...]:

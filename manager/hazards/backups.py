@@ -21,16 +21,21 @@ _MOST_IDS = 5
 
 
 def shorter_keep(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    for volume, labels in label_changes(view, proposal):
-        old, new = settings_of(volume.labels).backup, settings_of(labels).backup
+    changes = list(label_changes(view, proposal))
+    new_settings = {volume.id: settings_of(labels) for volume, labels in changes}
+    affected = {item.volume.id: item.volume for volume, _ in changes for item in expiry.present_policies(view, volume)}
+    for volume in affected.values():
+        present = expiry.present_policies(view, volume)
+        changed = [item._replace(settings=new_settings.get(item.volume.id, item.settings)) for item in present]
+        new = changed[0].settings.backup
         if new is None or not volume.snapshots or new.target.lower() != volume.backup.place.lower():
             continue
-        subject = f"volume {volume.spec.name}"
-        min_keep = expiry.min_keep_of(view, new.target, volume.spec.name)
-        if lost := expiry.newly_expired(view, volume, new, min_keep):
+        proposed = expiry.remaining_partners(changed)
+        if lost := expiry.newly_expired(present, proposed):
             yield _deletion(volume, lost)
-        elif old is not None:
-            yield from _shorter_history(subject, old, new)
+        elif present[0].settings.backup is not None:
+            subject = f"volume {volume.spec.name}"
+            yield from _shorter_history(subject, expiry.longest_plan(present), expiry.longest_plan(proposed))
 
 
 def shorter_keep_of_cluster(view: View, proposal: Proposal) -> Iterator[Hazard]:
@@ -62,9 +67,10 @@ def lower_minimum(view: View, proposal: Proposal) -> Iterator[Hazard]:
     if spec is None:
         return
     for volume in _volumes_on(view, spec.name):
-        plan = settings_of(volume.labels).backup
         min_keep = spec.min_keep or expiry.default_min_keep(view, volume.spec.name)
-        if plan is not None and (lost := expiry.newly_expired(view, volume, plan, min_keep)):
+        present = expiry.present_policies(view, volume)
+        proposed = [item._replace(min_keep=min_keep) for item in present]
+        if lost := expiry.newly_expired(present, proposed):
             yield _deletion(volume, lost)
 
 

@@ -18,7 +18,7 @@ from core.settings import volumes
 from core.settings.retention import Retention, listed
 from core.settings.volumes import BackupMode
 from core.text import printable
-from worker.volumes import local_copy, trees
+from worker.volumes import expiry, local_copy, trees
 from worker.volumes.engine import Pauses, RunningContainer
 from worker.volumes.interfaces import Report, Storage, VolumeError
 from worker.volumes.job_sets import JobSets, Member
@@ -89,7 +89,11 @@ class Backups:
             async with self._sources(members) as sources:
                 await upload_slot.enter_async_context(self._upload_limit(members[0].job))
                 uploads = await self._upload_all(members, sources)
-            return [await self._expire(upload) for upload in uploads]
+            error = await expiry.apply_retention(self._retentions(members))
+            return [await self._result(upload, error) for upload in uploads]
+
+    def _retentions(self, members: Sequence[Member]) -> expiry.Retentions:
+        return {self._repository(job): _retention_of(job) for job, _ in members}
 
     async def _discard_partial_backups(self, jobs: Sequence[VolumeJob]) -> None:
         """Delete what interrupted runs have left. `keep` would count it, and expire a complete backup in its place."""
@@ -106,7 +110,9 @@ class Backups:
         uploads: list[_Upload] = []
         try:
             for member, source in zip(members, sources, strict=True):
-                uploads.append(await self._upload(member, source))
+                store = partial(self._upload, member, source)
+                new_ids = [upload.snapshot for upload in uploads]
+                uploads.append(await expiry.making_room(self._retentions(members), store, new_ids))
         except VolumeError:
             for upload in uploads:  # under `keep`, they would displace snapshots that have their partners
                 with suppress(VolumeError):
@@ -116,10 +122,8 @@ class Backups:
 
     async def _upload(self, member: Member, source: PointInTimeCopy) -> _Upload:
         job, report = member
-        repository = self._repository(job)
         size = await local_copy.size_of(source.data)
-        upload = partial(
-            repository.back_up,
+        snapshot = await self._repository(job).back_up(
             source.data,
             job.tag,
             source.at,
@@ -130,14 +134,11 @@ class Backups:
             partners=job.partners,
             release=job.release,
         )
-        return _Upload(job, await repository.making_room(_retention_of(job), upload), source.at, size)
+        return _Upload(job, snapshot, source.at, size)
 
-    async def _expire(self, upload: _Upload) -> VolumeJobStatus:
-        """Delete the old snapshots, and return the job's result."""
+    async def _result(self, upload: _Upload, error: str) -> VolumeJobStatus:
         job, snapshot, at, size = upload
-        repository = self._repository(job)
-        error = await repository.apply_retention(_retention_of(job))
-        snapshots = await repository.snapshots()
+        snapshots = await self._repository(job).snapshots()
         if all(found.id != snapshot for found in snapshots):
             raise VolumeError(
                 "the new snapshot was deleted at once, because others have later times: check the nodes' clocks"

@@ -6,20 +6,16 @@ import os
 import re
 import shutil
 import signal
-import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
-from typing import TypeVar
 
 from core.errors import InvalidArgument
 from core.linux.filesystems import is_on_network
-from core.logs import logger
 from core.model import BackupSnapshot
 from core.settings import backup_credentials
-from core.settings.retention import Retention
 from worker.programs import DIES_WITH_DAEMON, Program, started
 from worker.volumes import restic_output as output
 from worker.volumes.interfaces import VolumeError
@@ -44,10 +40,6 @@ _LOOPBACK = re.compile(r"[:/@](localhost|127(\.[0-9]+){3}|\[::1\])[:/]")
 _KEPT_ERRORS = 10_000
 _MOST_DELETIONS = 10_000
 """So many ids fit into a command line. The next backup deletes the other snapshots."""
-
-T = TypeVar("T")
-
-log = logger("worker.volumes")
 
 
 class ResticError(VolumeError):
@@ -149,44 +141,13 @@ class Repository:
     async def discard(self, snapshot: str) -> None:
         await self._run(f"the snapshot {snapshot} cannot be deleted", _Run(("forget", snapshot)))
 
-    async def making_room(self, retention: Retention, store: Callable[[], Awaitable[T]]) -> T:
-        """Call `store`. If the target is full, delete the expired snapshots and the partial upload, and try again.
+    async def forget(self, what: str, ids: Sequence[str], *flags: str) -> None:
+        """Delete the snapshots. `what` begins the error."""
+        await self._run(what, _Run(("forget", "--quiet", *flags, *ids[:_MOST_DELETIONS])))
 
-        There is one more attempt, and only if a snapshot has expired.
-        """
-        is_retry = False
-        while True:
-            try:
-                return await store()
-            except ResticError as error:
-                if error.fault is not Fault.FULL:
-                    raise
-                what = "the backup target is full, and old data cannot be deleted"
-                has_deleted = await self._forget(what, retention)
-                await self._run(what, _Run(("prune", "--quiet", "--max-repack-size=0")))  # repacking needs space
-                if not has_deleted or is_retry:
-                    raise
-                is_retry = True
-
-    async def _forget(self, what: str, retention: Retention, *flags: str) -> bool:
-        """Delete the expired snapshots, and return whether there were any."""
-        if not retention.keep:
-            return False
-        expired = retention.expired(await self.snapshots(), time.time_ns())
-        ids = [snapshot.id for snapshot in expired[:_MOST_DELETIONS]]
-        if ids:
-            await self._run(what, _Run(("forget", "--quiet", *flags, *ids)))
-        return bool(ids)
-
-    async def apply_retention(self, retention: Retention) -> str:
-        """Delete the expired snapshots with their data. Return any error."""
-        try:
-            await self._forget("old snapshots cannot be deleted", retention, "--prune")
-        except ResticError as error:
-            if error.fault is not Fault.LOCKED:
-                return f"the backup is stored, but {error}"
-            log.info("the backup repository is in use; the next backup deletes the old snapshots")
-        return ""
+    async def prune_without_space(self, what: str) -> None:
+        """Delete the data that no snapshot uses, without repacking, which needs space. `what` begins the error."""
+        await self._run(what, _Run(("prune", "--quiet", "--max-repack-size=0")))
 
     async def check(self, part: str) -> None:
         """Check the structure, and read a part of the data, such as `1/8`. A lock would make backups fail meanwhile."""

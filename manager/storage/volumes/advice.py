@@ -169,6 +169,10 @@ def time_of(at: int) -> str:
     return f"{datetime.fromtimestamp(at // SECOND, UTC):%Y-%m-%d %H:%M} UTC"
 
 
+def exact_time_of(at: int) -> str:
+    return f"{datetime.fromtimestamp(at // SECOND, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
 def age_of(duration: int) -> str:
     """Return a duration (ns) like `32 minutes`, rounded up."""
     seconds = -(-duration // SECOND)

@@ -92,9 +92,25 @@ def matching_copy(view: View, command: VolumeCommand, volume: Volume, other: Vol
     if match is None and not lists_all_snapshots:
         return ""
     if match is None:
-        copy = f"backup of {advice.time_of(chosen.at)}"
-        raise mismatch(volume, other.spec.name, copy, "Choose another one with --from")
+        copy = f"backup of {advice.exact_time_of(chosen.at)}"
+        raise mismatch(volume, other.spec.name, copy, _other_snapshot_advice(view, volume, chosen))
     return LATEST if _wants_latest(command) and match == other.newest_snapshot else match.id
+
+
+def _other_snapshot_advice(view: View, volume: Volume, wanted: BackupSnapshot) -> str:
+    """Return the start of a sentence that names the nearest snapshot which all partners have too."""
+    names = {name for item in volume.snapshots for name in item.partners}
+    times = {other.spec.name: {item.at for item in other.snapshots} for other in _still_partners(view, volume, names)}
+    needed = times.keys() & wanted.partners
+
+    def is_complete(item: BackupSnapshot) -> bool:
+        return all(item.at in times[name] for name in times.keys() & {*needed, *item.partners})
+
+    complete = [item for item in volume.snapshots if item.owner == wanted.owner and is_complete(item)]
+    if not complete:
+        return "Choose another one with --from"
+    nearest = min(complete, key=lambda item: abs(item.at - wanted.at))
+    return f"Restore the nearest complete backup, of {advice.exact_time_of(nearest.at)}, with --from {nearest.id}"
 
 
 def _wants_latest(command: VolumeCommand) -> bool:

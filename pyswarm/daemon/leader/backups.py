@@ -26,7 +26,7 @@ from manager.storage import targets
 from manager.storage.volumes.runs import finished, started, why_no_target, with_schedule
 from pyswarm.daemon.leader import WITHOUT_QUORUM, snapshots
 from pyswarm.daemon.node_api import LocalImages
-from worker.volumes import trees
+from worker.volumes import expiry, trees
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.restic import Repository, ResticError
 
@@ -97,8 +97,8 @@ class TargetRuns:
         managers = [member.addr for member in self._manager.members]
         folders = self._folders
         write = partial(snapshots.write, repository, self._store, managers, folders.work, folders.run, now, is_manual)
-        await repository.making_room(self._retention(target, plan), write)
-        error = await repository.apply_retention(self._retention(target, plan)) or lacks
+        await expiry.making_room({repository: self._retention(target, plan)}, write)
+        error = await expiry.apply_retention({repository: self._retention(target, plan)}) or lacks
         return VolumeJobStatus(error=error, data_at=now, is_remote=await repository.is_remote())
 
     def _retention(self, target: BackupTarget, plan: BackupPlan) -> Retention:

@@ -139,3 +139,27 @@ async def test_full_target_does_not_expire_the_last_complete_backup_for_a_partia
     assert "a disk is full" in (await home.back_up("too large")).stderr
     assert await home.listed("--target", "sftp") == before
     assert await home.restored_texts() == ["complete", "complete"]
+
+
+async def test_pause_stays_whole_while_a_partner_keeps_it(home, pyswarm):
+    await pyswarm("volume", "update", "wal", "--backup", "sftp cron=0 0 1 7 * keep=2")
+    for text in ("second", "third"):
+        assert (await home.back_up(text)).exit == 0
+    assert [len(ids) for ids in await home.listed("--target", "sftp")] == [2, 2]
+
+
+async def test_full_target_deletes_whole_pauses_and_does_not_count_the_new_one(home, pyswarm, monkeypatch):
+    await pyswarm("volume", "update", "wal", "--backup", "sftp cron=0 0 1 7 * keep=2")
+    await home.back_up("second")
+    before = await home.listed("--target", "sftp")
+    await pyswarm("volume", "update", "wal", "--backup", "sftp cron=0 0 1 7 * keep=1")
+    back_up = Repository.back_up
+
+    async def full_for_wal(repository, folder, *arguments, **options):
+        if folder.parent.name == "wal":
+            raise ResticError("a disk is full", Fault.FULL)
+        return await back_up(repository, folder, *arguments, **options)
+
+    monkeypatch.setattr(Repository, "back_up", full_for_wal)
+    assert "a disk is full" in (await home.back_up("too large")).stderr
+    assert await home.listed("--target", "sftp") == [ids[1:] for ids in before]

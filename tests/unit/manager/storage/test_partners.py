@@ -21,6 +21,8 @@ from core.model import (
 from core.model import VolumeJobKind as Job
 from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import BACKUP, BACKUP_MODE, HOMES, RESTIC, RSYNC
+from manager.hazards.judge import hazards_of
+from manager.hazards.proposal import Proposal
 from manager.storage.volumes import problems
 from manager.teams import policy
 from pyswarm.daemon.metrics.volumes import volume_metrics
@@ -50,6 +52,10 @@ class Database(VolumeCluster):
             prefix = "dddd" if job.name == "data" else "aaaa"
             new = BackupSnapshot(f"{prefix}{len(known)}", at, tag=job.tag, partners=job.partners)
             self.respond(Job.BACKUP, job.name, is_done=True, data_at=at, snapshots=(*known, new), pause=pause)
+
+    def warnings(self, action: VolumeAction, name="data", **fields) -> str:
+        proposal = Proposal(volume_commands=[VolumeCommand(action, name, **fields)])
+        return "\n".join(hazard.message for hazard in hazards_of(self.store, proposal))
 
     def restores(self) -> dict[str, str]:
         return {job.name: job.snapshot for _, job in self.jobs(Job.RESTORE)}
@@ -158,7 +164,9 @@ def test_restore_changes_no_volume_unless_both_match(cluster, result):
 def test_restore_is_refused_if_the_partners_snapshot_has_expired(cluster):
     wal = cluster.volume("wal")
     cluster.write(lambda tx: tx.update(replace(wal, snapshots=wal.snapshots[1:])))
-    with pytest.raises(FailedPrecondition, match=r"wal, which has no backup of .*--alone"):
+    with pytest.raises(
+        FailedPrecondition, match=r"wal, which has no backup of \S+ ..:..:.. UTC.*--from dddd1.*--alone"
+    ):
         cluster.command(VolumeAction.RESTORE, snapshot="dddd0")
 
 
@@ -287,3 +295,13 @@ def test_restore_keeps_the_teams_policy_for_the_users_of_a_partner(cluster):
     cluster.respond(Job.RESTORE, partner_snapshots={"wal": "ffff", "shop_wal": "ffff"})
     assert "first correct or remove shop_tool" in cluster.volume("shop_data").transfer.error
     assert cluster.volume("wal").transfer is None
+
+
+def test_shorter_keep_warns_only_of_pauses_that_no_partner_keeps(cluster):
+    shorter = {BACKUP: f"{HOURLY} keep=1"}
+    assert cluster.warnings(VolumeAction.UPDATE, labels=shorter) == ""
+    cluster.command(VolumeAction.UPDATE, labels=shorter)
+    both = cluster.warnings(VolumeAction.UPDATE, "wal", labels=shorter)
+    assert "volume wal deletes 2 more snapshots" in both
+    assert "volume data deletes 2 more snapshots" in both
+    assert "volume data deletes 2 more" in cluster.warnings(VolumeAction.UPDATE, "wal", labels={BACKUP: "off"})

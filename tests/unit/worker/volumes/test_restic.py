@@ -16,7 +16,7 @@ from core.model import BackupSnapshot
 from core.settings.retention import Retention
 from tests.support.servers.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
 from tests.support.waiting import eventually
-from worker.volumes import restic, restic_output
+from worker.volumes import expiry, restic, restic_output
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.restic import Repository
 from worker.volumes.restic_output import Fault
@@ -73,9 +73,9 @@ async def test_retention_covers_all_paths_but_only_one_tag(repository, tmp_path)
     other = await back_up(repository, tmp_path / "w1", tag="earlier")
     await back_up(repository, tmp_path / "w1", at=AT + SECOND)
     newest = await back_up(repository, tmp_path / "w2", at=AT + 2 * SECOND)
-    assert await repository.apply_retention(Retention("a", {})) == ""
+    assert await expiry.apply_retention({repository: Retention("a", {})}) == ""
     assert len(await repository.snapshots()) == 3
-    assert await repository.apply_retention(Retention("a", {"last": 1})) == ""
+    assert await expiry.apply_retention({repository: Retention("a", {"last": 1})}) == ""
     assert [snapshot.id for snapshot in await repository.snapshots()] == [other, newest]
 
 
@@ -85,10 +85,10 @@ async def test_lock_of_a_killed_process_is_removed_but_not_that_of_a_running_one
         await back_up(repository, tmp_path / str(number), at=AT + number * SECOND)
     with start_restic(tmp_path / "repository", "backup", "--stdin", stdin=PIPE) as other:
         await eventually("a lock", lambda: list((tmp_path / "repository/locks").glob("?" * 64)))
-        assert await repository.apply_retention(Retention("a", {"last": 1})) == ""
+        assert await expiry.apply_retention({repository: Retention("a", {"last": 1})}) == ""
         assert len(await repository.snapshots()) == 2
         other.kill()
-    await repository.apply_retention(Retention("a", {"last": 1}))
+    await expiry.apply_retention({repository: Retention("a", {"last": 1})})
     assert len(await repository.snapshots()) == 1
 
 

@@ -16,6 +16,7 @@ from core.event_loop import EventLoop
 from core.settings.retention import Retention
 from tests.support.servers.repositories import CREDENTIALS, new_repository, start_restic
 from tests.support.system.ssh import Laptop
+from worker.volumes import expiry
 from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
 
@@ -78,10 +79,10 @@ async def test_full_target_takes_backups_again_with_a_lower_keep(small_disk, tmp
     free_blocks = os.statvfs(small_disk).f_bfree
     store = partial(back_up, repository, tmp_path, 4 * SECOND, 2 * MIB)
     with pytest.raises(ResticError, match="lower `keep`") as raised:
-        await repository.making_room(Retention("a", {"last": 3}), store)
+        await expiry.making_room({repository: Retention("a", {"last": 3})}, store)
     assert raised.value.fault is Fault.FULL
     assert os.statvfs(small_disk).f_bfree >= free_blocks
-    newest = await repository.making_room(Retention("a", {"last": 1}), store)
+    newest = await expiry.making_room({repository: Retention("a", {"last": 1})}, store)
     assert [item.id for item in await repository.snapshots()] == [stored[-1], newest]
     await repository.check("1/1")
 

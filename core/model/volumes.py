@@ -238,4 +238,4 @@ class VolumeCommand:
     """The operator declares that the home, which is down, does not run any more."""
     force: bool = False
     alone: bool = False
-    """For RESTORE: leave the volumes unchanged that were copied in the same pause."""
+    """For RESTORE and ADOPT: leave the volumes unchanged that were copied or set aside with this one."""

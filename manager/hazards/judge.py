@@ -27,6 +27,8 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     volumes.weaker_settings,
     volumes.weaker_default,
     volumes.commands,
+    volumes.mixed_data,
+    volumes.partial_backups,
     volumes.removed_copies,
     volumes.adopted_paths,
     backups.shorter_keep,

@@ -4,11 +4,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.model import CopyKind, HostPath, Node, Volume, VolumeAction, VolumeCommand, VolumeCopy
+from core.model import CopyKind, HostPath, Node, Service, Volume, VolumeAction, VolumeCommand, VolumeCopy
 from core.settings.hazards import HazardCode
-from core.settings.volumes import Policy, Sharing, settings_of
+from core.settings.volumes import BACKUP, Policy, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.queries.bindings import default_policy, policy_of, present, size_of, slots_using, users_of
+from manager.queries.data import DataMount, written_with
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
 from manager.state.store import View
@@ -21,6 +22,9 @@ _OTHER_DATA = {
     VolumeAction.ADOPT: "the adopted data",
     VolumeAction.RESTORE: "the restored data",
 }
+
+
+LabelsByVolume = Mapping[str, Mapping[str, str]]
 
 
 class LabelChange(NamedTuple):
@@ -76,6 +80,56 @@ def weaker_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
             yield _may_start_empty(volume)
 
 
+def partial_backups(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard if a change sets up backups of only some volumes of a task, or a release makes such backups."""
+    changes = {volume.spec.name: labels for volume, labels in label_changes(view, proposal)}
+    services = {user.spec.name: user for name in changes for user in users_of(view, name)}
+    services.update({new.spec.name: new for _, new in service_changes(view, proposal)})
+    for name, service in services.items():
+        if name in proposal.removed:
+            continue
+        labels = _labels_of_written(view, service, changes)
+        message = _on_partial_backups(labels)
+        old = view.service_by_name(name)
+        is_new = old is None or message != _on_partial_backups(_labels_of_written(view, old, {}))
+        is_release = proposal.deployment is not None and bool(_backed_up_on_migration(labels))
+        if message and (is_new or is_release):
+            yield Hazard(HazardCode.SETTINGS, message)
+
+
+def _labels_of_written(view: View, service: Service, changes: LabelsByVolume) -> LabelsByVolume:
+    """Return the labels of the local volumes that the service's first task writes, without caches."""
+    labels = {}
+    for mounted in mounted_by(service, 1):
+        volume = view.named(Volume, mounted.name)
+        own = changes.get(mounted.name, volume.labels if volume is not None else mounted.labels)
+        if not mounted.is_read_only and mounted.options == "" and policy_of(view, own) is not Policy.ANY:
+            labels[mounted.name] = own
+    return labels
+
+
+def _backed_up_on_migration(labels: LabelsByVolume) -> list[str]:
+    return sorted(name for name in labels if settings_of(labels[name]).backup_on_migration)
+
+
+def _on_partial_backups(labels: LabelsByVolume) -> str:
+    """Return an empty string if no volume is left out. With `backup: off`, the user has chosen to leave one out."""
+    planned = sorted(name for name in labels if settings_of(labels[name]).backup is not None)
+    missing = {name for name in labels if BACKUP not in labels[name]}
+    subject = f"the backups of {', '.join(planned)} leave"
+    if requested := _backed_up_on_migration(labels):
+        subject = f"the backup of {', '.join(requested)} before a migration leaves"
+        terms = {name: partners.backup_terms(settings_of(labels[name])) for name in labels}
+        pauses = {terms[name] for name in requested} - {None}
+        missing.update(name for name in planned if name not in requested and terms[name] not in pauses)
+    if not planned or not missing:
+        return ""
+    return (
+        f"{subject} out {', '.join(sorted(missing))}, which the same tasks write, so a restore could damage a "
+        f"database. Give them all the same backup target and mode, or give a volume that needs none {BACKUP}=off"
+    )
+
+
 def weaker_default(view: View, proposal: Proposal) -> Iterator[Hazard]:
     if proposal.volume_placement in (Policy.PREFER, Policy.ANY) and default_policy(view).waits:
         for volume in view.all(Volume):
@@ -108,11 +162,36 @@ def commands(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 
 def _with_partners(view: View, proposal: Proposal) -> Iterator[VolumeCommand]:
-    """Yield the commands, and one for each further volume that they restore."""
+    """Yield the commands, and one for each further volume that they restore or adopt."""
     for command in proposal.volume_commands:
         yield command
-        for other in partners.of_restore(view, command):
+        for other in partners.changed_with(view, command):
             yield replace(command, name=other.spec.name, new_name="")
+
+
+def mixed_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard for all other data of the same tasks that a restore, an adoption or `forget` leaves unchanged."""
+    for command in proposal.volume_commands:
+        volume = _volume_of(view, command)
+        if volume is None or not _replaces_data(volume, command):
+            continue
+        replaced = partners.names_of([volume, *partners.changed_with(view, command)])
+        for name in replaced:
+            for mount in written_with(view, name):
+                if mount.name not in replaced:
+                    yield Hazard(HazardCode.SPLIT, _on_kept_data(command, volume, mount))
+
+
+def _on_kept_data(command: VolumeCommand, volume: Volume, kept: DataMount) -> str:
+    message = f"{kept} keeps its present data on {', '.join(kept.hosts)}"
+    if kept.is_volume and command.copy_id and not command.alone:
+        message += f", because it has no copy that was set aside with {command.copy_id}"
+    elif kept.is_volume and partners.may_have_unknown_partners(volume, command):
+        message += ", unless it was backed up in the same pause"
+    return (
+        f"{message}. That may not fit {_OTHER_DATA[command.action]} in place of {volume.spec.name}, and a database "
+        "could be damaged by data of different times"
+    )
 
 
 def _deletion(view: View, name: str, volume: Volume | None) -> Iterator[Hazard]:
@@ -168,7 +247,7 @@ def refusal_of_local_removal(view: View, node_id: str, name: str) -> Hazard | No
 
 def _replaces_data(volume: Volume, command: VolumeCommand) -> bool:
     if command.action is VolumeAction.ADOPT:
-        return bool(command.copy_id) or command.node not in (volume.node_id, volume.hostname)
+        return command.copy_id not in ("", volume.origin) or command.node not in (volume.node_id, volume.hostname)
     return command.action in _OTHER_DATA and command.new_name in ("", command.name)
 
 

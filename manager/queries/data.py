@@ -7,9 +7,10 @@ from core.model import ContainerSpec, HostPath, Mount, MountType, Service, Volum
 from core.settings.paths import is_data, shared_targets
 from core.settings.socket_mounts import normal_path
 from core.settings.volumes import Policy, Sharing, settings_of
-from manager.queries.bindings import policy_of, present, users_of
+from manager.queries.bindings import policy_of, present, slots_using, users_of
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
+from manager.queries.sidecars import main_of, members_of
 from manager.state.store import View
 
 
@@ -52,6 +53,16 @@ def data_mounts(view: View, service: Service, slot: int = 1) -> list[DataMount]:
 def written_data(view: View, service: Service, slot: int = 1) -> list[DataMount]:
     """Return the writable mounts that have data, without caches."""
     return [mount for mount in data_mounts(view, service, slot) if mount.writes and mount.hosts and not mount.is_cache]
+
+
+def written_with(view: View, name: str) -> list[DataMount]:
+    """Return all data of the tasks that write to the volume, and of their groups."""
+    found = []
+    for service, slot, mounted in slots_using(view, name):
+        if not mounted.is_read_only:
+            for member in members_of(view, main_of(view, service) or service):
+                found += written_data(view, member, slot)
+    return found
 
 
 def unbound_data(view: View, service: Service) -> list[DataMount]:

@@ -9,7 +9,6 @@ from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotF
 from core.model import (
     BackupTarget,
     BackupTargetSpec,
-    CopyKind,
     LocalState,
     Node,
     NodeState,
@@ -109,10 +108,17 @@ def _adopt(tx: Transaction, request: _Request) -> None:
         raise InvalidArgument("name the node that has the data with --node")
     node = lookup(tx, Node, command.node)
     volume = transfers.idle(tx, _stored_or_new(tx, command.name, request.new_id))
-    if node.id == volume.node_id and not command.copy_id and not homes.is_missing(tx, volume):
-        tx.update(replace(volume, left=None))
+    if node.id == volume.node_id and command.copy_id in ("", volume.origin) and not homes.is_missing(tx, volume):
+        tx.update(replace(volume, left=None))  # the copy may have been adopted with a partner's
         return
-    origin = _origin(node, volume, command.copy_id)
+    others = partners.of_adoption(tx, command)
+    _adopt_on(tx, node, volume, command.copy_id, request)
+    for other, copy in others:
+        _adopt_on(tx, node, transfers.idle(tx, other), copy.id, request)
+
+
+def _adopt_on(tx: Transaction, node: Node, volume: Volume, copy_id: str, request: _Request) -> None:
+    origin = _origin(node, volume, copy_id)
     if origin:
         _check_can_be_set_aside(tx, volume, node)
     if not is_usable(node) and not policy_of(tx, volume.labels).waits:
@@ -122,7 +128,7 @@ def _adopt(tx: Transaction, request: _Request) -> None:
             f"`pyswarm node update --availability active {host}`"
         )
     if node.id != volume.node_id:
-        _check_home_is_off(tx, volume, command)
+        _check_home_is_off(tx, volume, request.command)
     tx.update(replace(homes.with_other_data(volume, node, request.now, has_data=True, origin=origin), left=None))
 
 
@@ -136,9 +142,7 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
         raise FailedPrecondition(f"{host} is not ready: start it first")
     if node.volumes is None:
         raise FailedPrecondition(f"{host} has not reported its volumes: update pyswarm on that node")
-    copies = sorted(
-        (copy for copy in node.volumes.copies_of(name) if copy.kind is CopyKind.SET_ASIDE), key=lambda copy: copy.at
-    )
+    copies = partners.set_aside_on(node, name)
     if copy_id:
         if all(copy.id != copy_id for copy in copies):
             raise NotFound(f"{host} has no set-aside copy {copy_id} of {name}: see `pyswarm volume inspect --pretty`")

@@ -4,19 +4,24 @@ Whenever one partner is due, all are copied. They have one run id, and their cop
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 
-from core.errors import FailedPrecondition
+from core.clock import SECOND
+from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.levels import LEVEL_0_5
-from core.model import BackupSnapshot, Node, Volume, VolumeAction, VolumeCommand, VolumeRuns
+from core.model import BackupSnapshot, CopyKind, Node, Volume, VolumeAction, VolumeCommand, VolumeCopy, VolumeRuns
 from core.model.volumes import LATEST, STANDBY
 from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import PARTNERS, BackupMode, Settings, settings_of
 from manager.queries.bindings import used_together, users_of
 from manager.queries.nodes import has_feature
 from manager.queries.teams import team_of
-from manager.state.store import View
+from manager.state.store import View, lookup
 from manager.state.store.level import level_of
 from manager.storage.volumes import advice
+
+_SAME_CHANGE = 5 * SECOND
+"""A node sets volumes aside one after the other. Copies that are at most so far (ns) apart belong together."""
 
 Terms = Callable[[Settings], object]
 """Returns the settings in which partners must agree; None if the volume gets no copies of one moment."""
@@ -76,6 +81,50 @@ def of_restore(view: View, command: VolumeCommand) -> list[Volume]:
         return _still_partners(view, volume, volume.standby.partners)
     chosen = _known_snapshot(volume, command)
     return _still_partners(view, volume, chosen.partners) if chosen is not None else []
+
+
+def may_have_unknown_partners(volume: Volume, command: VolumeCommand) -> bool:
+    """Return whether only the repository can tell which further volumes the command restores."""
+    if command.action is not VolumeAction.RESTORE or command.alone or command.snapshot.lower() == STANDBY:
+        return False
+    return _known_snapshot(volume, command) is None
+
+
+def of_adoption(view: View, command: VolumeCommand) -> list[tuple[Volume, VolumeCopy]]:
+    """Return the further volumes that the command adopts, each with its copy that was set aside with the named one."""
+    if command.action is not VolumeAction.ADOPT or not command.copy_id or command.alone:
+        return []
+    volume = view.named(Volume, command.name) or view.get(Volume, command.name)
+    node = _find_node(view, command.node)
+    if volume is None or node is None:
+        return []
+    named = next((copy for copy in set_aside_on(node, volume.spec.name) if copy.id == command.copy_id), None)
+    if named is None:
+        return []
+    names = {*names_of(used_together(view, volume, lambda other: True)), *volume.backup.partners} - {volume.spec.name}
+    found = []
+    for other in _still_partners(view, volume, sorted(names)):
+        near = [copy for copy in set_aside_on(node, other.spec.name) if abs(copy.at - named.at) <= _SAME_CHANGE]
+        if near:
+            found.append((other, min(near, key=lambda copy: (copy.id != named.id, abs(copy.at - named.at)))))
+    return found
+
+
+def _find_node(view: View, ref: str) -> Node | None:
+    with suppress(NotFound, InvalidArgument):  # the command reports this
+        return lookup(view, Node, ref)
+    return None
+
+
+def set_aside_on(node: Node, name: str) -> list[VolumeCopy]:
+    """Return the volume's set-aside copies on the node, oldest first."""
+    copies = node.volumes.copies_of(name) if node.volumes is not None else []
+    return sorted((copy for copy in copies if copy.kind is CopyKind.SET_ASIDE), key=lambda copy: copy.at)
+
+
+def changed_with(view: View, command: VolumeCommand) -> list[Volume]:
+    """Return the further volumes whose data the command replaces."""
+    return [*of_restore(view, command), *(other for other, _ in of_adoption(view, command))]
 
 
 def matching_copy(view: View, command: VolumeCommand, volume: Volume, other: Volume) -> str:

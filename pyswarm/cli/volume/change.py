@@ -4,15 +4,18 @@ from functools import partial
 
 import click
 
+from core.levels import LEVEL_0_5
 from core.settings.volumes import FAMILY, PREFIX
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import F, command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import Choice, Parsed
-from pyswarm.cli.volume.calls import find_volume, node_is_off_option, send, volume_argument
+from pyswarm.cli.volume.calls import find_volume, node_is_off_option, read_volume, send, volume_argument
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
+from pyswarm.client.volumes import VOLUMES
+from pyswarm.common import api
 
 _SETTINGS = {row.label.removeprefix(PREFIX): row for row in FAMILY.settings.values() if row.form}
 
@@ -51,11 +54,28 @@ def update(client: Client, /, name: str, unset: tuple[str, ...], **given: str | 
 @volume_argument
 @click.option("--node", required=True, metavar="NODE", shell_complete=complete_nodes, help="The node with the data.")
 @click.option("--copy", default="", metavar="ID", help="Use this copy, which `volume inspect --pretty` lists.")
+@click.option("--alone", is_flag=True, help="Do not adopt the copies that were set aside with the one of --copy.")
 @node_is_off_option
 @click.pass_obj
-def adopt(client: Client, name: str, node: str, copy: str, node_is_off: bool) -> None:
-    volume = send(client, name, "adopt", Node=resolve_node(client, node), Copy=copy, NodeIsOff=node_is_off)
+def adopt(client: Client, name: str, node: str, copy: str, alone: bool, node_is_off: bool) -> None:
+    fields = {"Node": resolve_node(client, node), "Copy": copy, "NodeIsOff": node_is_off}
+    if alone and client.feature_level() >= LEVEL_0_5:  # earlier versions always adopt one volume
+        fields["Alone"] = True
+    before = client.get(VOLUMES) if copy and not alone else []
+    volume = send(client, name, "adopt", **fields)
     print_text(f"{name} now uses the {f'copy {copy}' if copy else 'data'} on {volume['Hostname']}. No data is deleted.")
+    for partner in _adopted_with(client, volume, before):
+        print_text(f"{partner} was set aside with it, and now uses its own copy of that time.")
+
+
+def _adopted_with(client: Client, volume: api.Volume, before: list[api.Volume]) -> list[str]:
+    """Return the names of the other volumes of the same services that have got other data since `before`."""
+    generations = {
+        other["Name"]: other["Generation"]
+        for other in before
+        if other["Name"] != volume["Name"] and set(other["Services"]).intersection(volume["Services"])
+    }
+    return sorted(name for name, old in generations.items() if read_volume(client, name)["Generation"] > old)
 
 
 @command("forget", "Start the volume's tasks again with an empty volume, on any node. No data is deleted.")

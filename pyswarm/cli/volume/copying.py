@@ -2,12 +2,11 @@
 
 import time
 from functools import partial
-from typing import Literal
 
 import click
 
 from core.levels import LEVEL_0_5
-from core.model.volumes import LATEST, STANDBY
+from core.model.volumes import LATEST
 from core.settings.volumes import BackupState
 from pyswarm.cli.output.printing import print_once, print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
@@ -147,9 +146,6 @@ def restore(
     destination = started["Transfer"]["Hostname"]
     names = [started["Name"], *started["Transfer"].get("Partners", ())]
     print_text(f"Restoring {_subject(name, new_name, names)} on {destination}")
-    # Only the node can tell the partners of a snapshot that the managers do not list.
-    may_join = [] if alone else _other_volumes(started, snapshot, "Partners")
-    _warn_of_others(started, snapshot, [*names, *may_join])
     if detach:
         if not (snapshot or target):
             _print_newest_backup(read_volume(client, name))
@@ -167,7 +163,6 @@ def restore(
     print_text(result)
     if before is not None and before["Hostname"]:
         print_text(set_aside(before))
-    _warn_of_others(started, snapshot, names)
     print_warnings(
         f"{partner} was backed up together with {name}, but is not restored: it now belongs to other tasks"
         for partner in transfer.get("PartnerSnapshots", ())
@@ -240,21 +235,6 @@ def _print_newest_backup(volume: api.Volume) -> None:
     if own := _own_snapshots(volume):
         age = ago(own[-1]["At"], time.time()).lower()
         print_text(f"Its newest known backup is snapshot {own[-1]['ID']}, made {age}.")
-
-
-def _other_volumes(volume: api.Volume, snapshot: str, key: Literal["Partners", "Apart"]) -> list[str]:
-    runs = volume.get("Standby") if snapshot.lower() == STANDBY else volume.get("Backup")
-    return runs.get(key, []) if runs else []
-
-
-def _warn_of_others(volume: api.Volume, snapshot: str, restored: list[str]) -> None:
-    """Warn of the volumes of the same tasks that have copies too, but keep their present data."""
-    others = [*_other_volumes(volume, snapshot, "Partners"), *_other_volumes(volume, snapshot, "Apart")]
-    print_warnings(
-        f"{other} keeps its present data, which may not fit the restored data of {volume['Name']}"
-        for other in others
-        if other not in restored
-    )
 
 
 def _dismiss_failure(client: Client, volume: api.Volume) -> None:

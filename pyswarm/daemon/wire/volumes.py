@@ -40,7 +40,7 @@ from pyswarm.daemon.wire.names import api_name
 
 _KEYS: Mapping[VolumeAction, tuple[str, ...]] = {
     VolumeAction.UPDATE: ("Labels", "RemovedLabels"),
-    VolumeAction.ADOPT: ("Node", "Copy", "NodeIsOff"),
+    VolumeAction.ADOPT: ("Node", "Copy", "NodeIsOff", "Alone"),
     VolumeAction.FORGET: ("NodeIsOff",),
     VolumeAction.MOVE: ("Node",),
     VolumeAction.CANCEL: (),

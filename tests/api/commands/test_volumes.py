@@ -459,6 +459,18 @@ async def test_volumes_of_one_task_are_backed_up_and_restored_with_one_command(p
     assert "wal keeps its present data" in alone.stderr
 
 
+async def test_one_command_adopts_the_copies_of_both_volumes(pyswarm, nodes):
+    await pyswarm("service", "update", "--detach", "--mount-add", "source=wal,target=/wal", "shop_db")
+    await nodes.follow_orders(3)
+    copies = [VolumeCopy(name, copy, CopyKind.SET_ASIDE) for name in ("shop_data", "wal") for copy in ("1", "2")]
+    await nodes.report("w1", copies=tuple(copies))
+    both = await pyswarm("volume", "adopt", "--node", "w1", "--copy", "1", "shop_data")
+    assert "wal was set aside with it" in both.stdout
+    alone = await pyswarm("volume", "adopt", "--node", "w1", "--copy", "2", "--alone", "shop_data")
+    assert "wal keeps its present data" in alone.stderr
+    assert nodes.cluster.store.named(Volume, "wal").origin == "1"
+
+
 async def test_one_command_restores_a_removed_volume_and_its_partner(pyswarm, nodes):
     await add_backups(pyswarm)
     both = await nodes.run("volume restore db --target nas --to w2", data_at=START, partner_snapshots={"wal": "abcd"})

@@ -76,7 +76,7 @@ async def command(request: web.Request) -> web.Response:
     failed restore had created, the status is 204. The body may have these fields:
 
     - `update`: `Labels`, `RemovedLabels`
-    - `adopt`: `Node`, `Copy`, `NodeIsOff`
+    - `adopt`: `Node`, `Copy`, `NodeIsOff`, `Alone`
     - `forget`: `NodeIsOff`
     - `move`: `Node`
     - `restore`: `Node`, `Snapshot`, `Target`, `NewName`, `NodeIsOff`, `Alone`

@@ -22,7 +22,7 @@ from core.model import VolumeJobKind as Job
 from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import BACKUP, BACKUP_MODE, HOMES, RESTIC, RSYNC
 from manager.hazards.judge import hazards_of
-from manager.hazards.proposal import Proposal
+from manager.hazards.proposal import Deployment, Proposal
 from manager.storage.volumes import problems
 from manager.teams import policy
 from pyswarm.daemon.metrics.volumes import volume_metrics
@@ -305,3 +305,81 @@ def test_shorter_keep_warns_only_of_pauses_that_no_partner_keeps(cluster):
     assert "volume wal deletes 2 more snapshots" in both
     assert "volume data deletes 2 more snapshots" in both
     assert "volume data deletes 2 more" in cluster.warnings(VolumeAction.UPDATE, "wal", labels={BACKUP: "off"})
+
+
+def set_aside(cluster: Database, **seconds: int) -> str:
+    """Give another node than the home a copy of each named volume, and return the node. The ids are the times."""
+    node = cluster.other_node()
+    copies = (VolumeCopy(name, str(at), CopyKind.SET_ASIDE, at=at * SECOND) for name, at in seconds.items())
+    cluster.report_volumes(node, copies=tuple(copies))
+    return node
+
+
+@pytest.mark.parametrize("wal_at", [100, 101])
+def test_adoption_takes_the_copies_that_were_set_aside_together(cluster, wal_at):
+    node = set_aside(cluster, data=100, wal=wal_at)
+    warnings = cluster.warnings(VolumeAction.ADOPT, node=node, copy_id="100")
+    assert "without the present data of volume wal" in warnings
+    assert "keeps its present data" not in warnings
+    cluster.command(VolumeAction.ADOPT, node=node, copy_id="100")
+    cluster.follow()
+    assert (cluster.only_task(cluster.db).node_id, cluster.volume("wal").origin) == (node, str(wal_at))
+    cluster.report_volumes(node, copies=())
+    cluster.command(VolumeAction.ADOPT, "wal", node=node, copy_id=str(wal_at))  # as scripts for one volume do
+    assert cluster.volume("wal").generation == 2
+
+
+@pytest.mark.parametrize(("wal_at", "alone"), [(100, True), (200, False)])
+def test_adoption_of_one_volume_warns_of_the_other(cluster, wal_at, alone):
+    fields = {"node": set_aside(cluster, data=100, wal=wal_at), "copy_id": "100", "alone": alone}
+    assert "volume wal keeps its present data" in cluster.warnings(VolumeAction.ADOPT, **fields)
+    cluster.command(VolumeAction.ADOPT, **fields)
+    assert [cluster.volume(name).generation for name in TOGETHER] == [2, 1]
+
+
+def test_adoption_changes_nothing_if_a_partner_is_busy(cluster):
+    node = set_aside(cluster, data=100, wal=100)
+    cluster.command(VolumeAction.RESTORE, "wal", alone=True)
+    with pytest.raises(FailedPrecondition, match="volume wal is being restored"):
+        cluster.command(VolumeAction.ADOPT, node=node, copy_id="100")
+    assert cluster.volume().generation == 1
+
+
+@pytest.mark.parametrize(
+    ("other", "warns"),
+    [(mount("new"), True), (mount("new", read_only=True), False), (mount("new", placement="any"), False)],
+)
+def test_restore_warns_of_a_written_volume_that_its_backup_lacks(cluster, other, warns):
+    cluster.update(cluster.db.id, using(mount(backup=HOURLY), other))
+    cluster.follow()
+    assert ("volume new keeps its present data" in cluster.warnings(VolumeAction.RESTORE)) == warns
+    assert cluster.warnings(VolumeAction.RESTORE, new_name="trial") == ""
+
+
+def test_restore_of_an_unlisted_snapshot_says_that_a_partner_may_join(cluster):
+    assert "unless it was backed up in the same pause" in cluster.warnings(VolumeAction.RESTORE, snapshot="eeee")
+
+
+@pytest.mark.parametrize(
+    ("on_migration", "wal", "counts"),
+    [
+        ("false", {}, [1, 0]),
+        ("true", {}, [1, 1]),
+        ("true", {"backup": HOURLY, "backup_mode": "live"}, [1, 1]),
+        ("true", {"backup": "offsite"}, [0, 0]),
+        ("true", {"backup": "off"}, [0, 0]),
+    ],
+)
+def test_backups_of_only_some_volumes_warn_when_set_up_and_in_each_release(on_migration, wal, counts):
+    cluster = VolumeCluster()
+    cluster.add_target()
+    spec = using(mount(backup=HOURLY, backup_on_migration=on_migration), mount("wal", **wal))
+    proposal = Proposal({"db": spec}, deployment=Deployment("shop"))
+    first = hazards_of(cluster.store, proposal)
+    cluster.deploy(spec)
+    second = hazards_of(cluster.store, proposal)
+    assert [sum("out wal, which" in item.message for item in found) for found in (first, second)] == counts
+
+
+def test_volume_update_warns_if_it_backs_up_only_one_volume():
+    assert "the backups of data leave out wal" in Database().warnings(VolumeAction.UPDATE, labels={BACKUP: HOURLY})

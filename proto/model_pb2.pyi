@@ -3486,6 +3486,7 @@ class VolumeRuns(_message.Message):
     PAUSE_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
+    FOLLOWS_RESTORE_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3500,6 +3501,7 @@ class VolumeRuns(_message.Message):
     pause: _builtins.int
     is_manual: _builtins.bool
     release: _builtins.int
+    follows_restore: _builtins.bool
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3520,10 +3522,11 @@ class VolumeRuns(_message.Message):
         pause: _builtins.int = ...,
         is_manual: _builtins.bool = ...,
         release: _builtins.int = ...,
+        follows_restore: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "follows_restore", b"follows_restore", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4378,6 +4381,7 @@ class Volume(_message.Message):
     BACKUP_CHECK_FIELD_NUMBER: _builtins.int
     AWAITS_RESTORE_FIELD_NUMBER: _builtins.int
     CLUSTER_RESTORES_FIELD_NUMBER: _builtins.int
+    RESTORED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     hostname: _builtins.str
@@ -4392,6 +4396,7 @@ class Volume(_message.Message):
     removal_error: _builtins.str
     removed: _builtins.bool
     awaits_restore: _builtins.bool
+    restored_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -4442,10 +4447,11 @@ class Volume(_message.Message):
         backup_check: Global___BackupCheck | None = ...,
         awaits_restore: _builtins.bool = ...,
         cluster_restores: _abc.Iterable[_builtins.int] | None = ...,
+        restored_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "restored_at", b"restored_at", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

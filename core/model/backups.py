@@ -85,6 +85,8 @@ class VolumeRuns:
     """How long (ns) the latest finished run has paused or stopped the containers."""
     release: int = 0
     """For the latest backup: see `BackupSnapshot.release`."""
+    follows_restore: bool = False
+    """Whether a user has restored the volume since its last backup, whose data may be what the user has replaced."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -184,7 +184,7 @@ class VolumeJob:
     """For CHECK_BACKUP, and RESTORE from LATEST: fail if all snapshots are older than this. For BACKUP: the time of
     the last backup that has succeeded."""
     keeps_all: bool = False
-    """For BACKUP: delete no snapshot, because a check reads the repository."""
+    """For BACKUP: delete no snapshot, because a check reads the repository, or the backup follows a restore."""
     without_lock: bool = False
     """For RESTORE: write nothing to the repository."""
     is_manual: bool = False

@@ -160,6 +160,8 @@ class Volume:
     """Whether the leader must restore the newest backup, because the cluster was recovered without its nodes."""
     cluster_restores: tuple[int, ...] = ()
     """The values that `Cluster.restored_at` has got since the volume's creation, oldest first."""
+    restored_at: int = 0
+    """When a user last restored the volume."""
 
     @property
     def labels(self) -> Mapping[str, str]:

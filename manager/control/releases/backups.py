@@ -24,15 +24,16 @@ from core.model import (
     VolumeAction,
     VolumeCommand,
 )
+from core.settings import service as service_settings
 from core.settings.releases import Action
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE, BACKUP_ON_MIGRATION, BackupMode, settings_of
-from manager.queries.bindings import present, tasks_using, used_together, users_of
+from manager.queries.bindings import present, tasks_using, users_of
 from manager.queries.mounts import Mounted, mounted_by
 from manager.queries.releases import count_of, unpacked
 from manager.queries.tasks import is_live
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
-from manager.storage.volumes import commands, runs, transfers
+from manager.storage.volumes import commands, partners, runs, transfers
 from manager.teams import policy
 
 RESTART_LIMIT = 300 * SECOND
@@ -84,6 +85,19 @@ def _volumes_of(spec: ServiceSpec) -> Iterator[Mounted]:
             yield from mounted_by(service, slot)
 
 
+def _planned_groups(release: Release) -> partners.Groups:
+    """Return the names of the volumes that each task of the release uses with its sidecars."""
+    specs = {spec.name.lower(): spec for spec in unpacked(release.specs).wanted.values()}
+    groups: dict[tuple[str, int], set[str]] = {}
+    for spec in specs.values():
+        sidecar = service_settings.settings_of(spec).sidecar
+        main = specs.get(sidecar.main.lower(), spec) if sidecar is not None else spec
+        for slot in range(1, max(count_of(main), 1) + 1):
+            names = (mounted.name for mounted in mounted_by(Service(spec=spec), slot))
+            groups.setdefault((main.name, slot), set()).update(names)
+    return list(groups.values())
+
+
 def _needs_backup(view: View, name: str, new_labels: Mapping[str, str]) -> bool:
     volume = view.named(Volume, name)
     if volume is None:  # data without a home cannot be backed up, and the request says so
@@ -109,9 +123,10 @@ def _apply_new_plans(tx: Transaction, release: Release, now: int) -> None:
     The controller of volumes returns to the services' labels when the release no longer waits for the backups.
     """
     labels = _labels_by_volume(unpacked(release.specs).wanted.values())
+    planned = _planned_groups(release)
     for backup in release.backups:
         if (first := tx.named(Volume, backup.volume)) is not None:
-            for volume in used_together(tx, first, lambda other: other.has_data):
+            for volume in partners.belonging_together(tx, first, lambda other: other.has_data, planned):
                 _apply_new_plan(tx, volume, labels.get(volume.spec.name, {}), now)
 
 
@@ -145,13 +160,14 @@ def _is_briefly_unavailable(view: View, name: str) -> bool:
 def _request(tx: Transaction, release: Release, ids: IdSource, now: int) -> tuple[ReleaseBackup, ...]:
     """Start the backups. Return them with those of the volumes that are copied in the same pauses."""
     requested: dict[str, ReleaseBackup] = {}
+    planned = _planned_groups(release)
     for backup in release.backups:
         if backup.volume in requested:
             continue
         command = VolumeCommand(VolumeAction.BACKUP, backup.volume)
         try:
             policy.check_volume_command(tx, command)
-            commands.apply(tx, command, ids(), now)
+            commands.start_backup(tx, backup.volume, ids(), now, planned)
         except PyswarmError as error:
             raise BackupFailed(tx, backup.volume, error.message) from None
         for name in (backup.volume, *_volume(tx, backup.volume).backup.partners):

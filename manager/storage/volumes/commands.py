@@ -246,7 +246,12 @@ def _cancel(tx: Transaction, request: _Request) -> None:
 
 
 def _backup(tx: Transaction, request: _Request) -> None:
-    volume = transfers.idle(tx, _stored(tx, request.command.name))
+    start_backup(tx, request.command.name, request.new_id, request.now)
+
+
+def start_backup(tx: Transaction, ref: str, run_id: str, now: int, planned: partners.Groups = ()) -> None:
+    """Start a manual backup of the volume with this name or id, and of its partners. Raises like `apply`."""
+    volume = transfers.idle(tx, _stored(tx, ref))
     name, plan = volume.spec.name, settings_of(volume.labels).backup
     if plan is None:
         raise FailedPrecondition(
@@ -256,14 +261,14 @@ def _backup(tx: Transaction, request: _Request) -> None:
         raise FailedPrecondition(reason)
     if not volume.has_data or not volume.node_id:
         raise FailedPrecondition(f"volume {name} has no data yet")
-    others = partners.of_copies(tx, volume, partners.backup_terms)
+    others = partners.of_copies(tx, volume, partners.backup_terms, planned)
     for each in (volume, *others):
         if not runs.can_run(tx, transfers.idle(tx, each)):
             obstacle = advice.obstacle_of(tx, each) or "has not prepared it yet"
             raise FailedPrecondition(advice.on_obstacle(tx, each, obstacle))
     # A backup that is running may lack the latest changes, so this one takes its place.
-    run = runs.started(volume.backup, request.new_id, request.now, is_manual=True)
-    runs.store(tx, volume, replace(volume, backup=replace(run, partners=partners.names_of(others))), request.now)
+    run = runs.started(volume.backup, run_id, now, is_manual=True)
+    runs.store(tx, volume, replace(volume, backup=replace(run, partners=partners.names_of(others))), now)
 
 
 def _restore(tx: Transaction, request: _Request) -> None:
@@ -337,7 +342,10 @@ def _snapshot(view: View, source: Volume | None, command: VolumeCommand) -> tupl
     name, snapshot = command.name, command.snapshot.lower() or LATEST
     target = command.target or (source.backup.place if source is not None else "")
     if not target:
-        raise FailedPrecondition(f"no backups of volume {name} are known: name their backup target with --target")
+        raise FailedPrecondition(
+            f"no backups of volume {name} are known: name their backup target with --target. For a removed volume, "
+            f"`pyswarm volume backups {name}` searches all targets"
+        )
     if reason := runs.why_no_target(view, target):
         raise FailedPrecondition(reason)
     if snapshot != LATEST and not _SNAPSHOT_ID.fullmatch(snapshot):

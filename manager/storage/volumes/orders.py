@@ -98,6 +98,7 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
         partners=volume.backup.partners,
         run_id=volume.backup.run_id,
         min_keep=min_keep_of(view, volume.backup.place, volume.spec.name),
+        keeps_all=volume.backup.follows_restore and not volume.backup.failures,  # a retry may need to make room
     )
     if parse_min_keep(job.min_keep) and _is_before_0_5(view, volume.node_id):
         # The node would ignore the minimum. Without the plan, it deletes nothing.
@@ -187,5 +188,5 @@ def _with_repository(view: View, job: VolumeJob, target_name: str, name: str) ->
     secret = view.secret_by_name(target.spec.secret) if target is not None else None
     if target is None or secret is None:
         return job
-    keeps_all = job.kind is VolumeJobKind.BACKUP and bool(target.check.run_id)
+    keeps_all = job.keeps_all or (job.kind is VolumeJobKind.BACKUP and bool(target.check.run_id))
     return replace(job, repository=target.repository(name), credentials=secret.spec.data, keeps_all=keeps_all)

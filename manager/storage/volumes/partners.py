@@ -3,7 +3,7 @@
 Whenever one partner is due, all are copied. They have one run id, and their copies have one time.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 
 from core.clock import SECOND
@@ -22,6 +22,9 @@ from manager.storage.volumes import advice
 
 _SAME_CHANGE = 5 * SECOND
 """A node sets volumes aside one after the other. Copies that are at most so far (ns) apart belong together."""
+
+Groups = Sequence[Collection[str]]
+"""For each task that a release will start, the names of the volumes that it uses."""
 
 Terms = Callable[[Settings], object]
 """Returns the settings in which partners must agree; None if the volume gets no copies of one moment."""
@@ -42,12 +45,12 @@ def is_supported(view: View, node: Node | None) -> bool:
     return node is not None and has_feature(node, PARTNERS) and level_of(view) >= LEVEL_0_5
 
 
-def of_copies(view: View, volume: Volume, terms: Terms) -> list[Volume]:
+def of_copies(view: View, volume: Volume, terms: Terms, planned: Groups = ()) -> list[Volume]:
     """Return the volume's partners for its next backup or standby copy."""
     if not is_supported(view, view.node(volume.node_id)):
         return []
     own = terms(settings_of(volume.labels))
-    return [other for other in _candidates(view, volume, terms) if terms(settings_of(other.labels)) == own]
+    return [other for other in _candidates(view, volume, terms, planned) if terms(settings_of(other.labels)) == own]
 
 
 def copied_apart(view: View, volume: Volume, runs: VolumeRuns, terms: Terms) -> list[str]:
@@ -57,14 +60,36 @@ def copied_apart(view: View, volume: Volume, runs: VolumeRuns, terms: Terms) -> 
     return [name for name in names_of(_candidates(view, volume, terms)) if name not in runs.partners]
 
 
-def _candidates(view: View, volume: Volume, terms: Terms) -> list[Volume]:
+def _candidates(view: View, volume: Volume, terms: Terms, planned: Groups = ()) -> list[Volume]:
     """Return the other volumes of the volume's tasks that get the same kind of copies, whatever their terms are."""
 
     def counts(other: Volume) -> bool:
         has_copies = other.has_data and not other.removed and terms(settings_of(other.labels)) is not None
         return has_copies and other.node_id == volume.node_id and _have_same_team(view, volume, other.spec.name)
 
-    return used_together(view, volume, counts)[1:] if counts(volume) else []
+    return belonging_together(view, volume, counts, planned)[1:] if counts(volume) else []
+
+
+def belonging_together(view: View, volume: Volume, counts: Callable[[Volume], bool], planned: Groups) -> list[Volume]:
+    """Return the volume, and those that count and that tasks use with it, will use with it, or last used with it."""
+    found = {each.id: each for each in used_together(view, volume, counts)}
+    unchecked = list(found.values())
+    while unchecked:
+        for other in _without_common_task(view, unchecked.pop(), planned):
+            if other.id not in found and counts(other):
+                added = [each for each in used_together(view, other, counts) if each.id not in found]
+                found.update((each.id, each) for each in added)
+                unchecked += added
+    return list(found.values())
+
+
+def _without_common_task(view: View, volume: Volume, planned: Groups) -> list[Volume]:
+    """Return the volumes that are planned with this one, and its last partners while no service mounts either."""
+    name = volume.spec.name
+    names = {other for group in planned if name in group for other in group}
+    if not users_of(view, name):
+        names.update(other for other in volume.backup.partners if not users_of(view, other))
+    return [other for each in sorted(names) if (other := view.named(Volume, each)) is not None]
 
 
 def names_of(volumes: Iterable[Volume]) -> tuple[str, ...]:

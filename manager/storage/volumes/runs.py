@@ -101,7 +101,9 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         others = partners.of_copies(view, volume, partners.backup_terms)
         if not _are_ready(view, others, _BACKUP):
             return replace(volume, backup=runs), None
-        runs = replace(started(runs, ids(), now), partners=partners.names_of(others))
+        # As a manual backup, the one after a restore displaces no scheduled ones, which the user may still want.
+        is_manual = runs.follows_restore or any(other.backup.follows_restore for other in others)
+        runs = replace(started(runs, ids(), now, is_manual=is_manual), partners=partners.names_of(others))
         if error := why_no_backup(view, volume, plan.target):
             runs = finished(runs, VolumeJobStatus(error=error), now)
         due = _due_time(view, volume, runs, plan, now)
@@ -292,6 +294,8 @@ def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobSt
 def finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
     failures = runs.failures + 1 if status.error else 0
     data_at = max(runs.data_at, status.data_at)
+    if status.data_at or not status.error:
+        runs = replace(runs, follows_restore=False)
     return replace(
         runs, run_id="", finished_at=now, error=status.error, failures=failures, data_at=data_at, pause=status.pause
     )
@@ -309,7 +313,7 @@ def _due_time(view: View, volume: Volume, runs: VolumeRuns, plan: Plan, now: int
     if runs.run_id or not can_run(view, volume):
         return None
     # A database that is still being set up has nothing to save, and cannot write a dump.
-    if not runs.started_at and any(
+    if (not runs.started_at or runs.follows_restore) and any(
         is_live(task) and task.status.state < TaskState.RUNNING for task in claimants(view, volume)
     ):
         return None
@@ -320,6 +324,8 @@ def due_time(runs: VolumeRuns, plan: Plan, now: int) -> int:
     """Return when (ns) the run after the present one is due."""
     schedule = _schedule_of(plan)
     scheduled = next_time(runs, schedule, now) if schedule is not None else None
+    if runs.follows_restore and not runs.failures:
+        return 0
     if not runs.started_at:
         return scheduled or 0
     if runs.finished_at < runs.started_at:  # a move or restore has interrupted the last run

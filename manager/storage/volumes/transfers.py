@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_5
 from core.model import (
     Availability,
     Node,
@@ -26,6 +27,7 @@ from manager.queries.tasks import example_task, is_dead, is_live
 from manager.queries.teams import is_open_to
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import Transaction, View
+from manager.state.store.level import level_of
 from manager.storage.volumes import advice
 from manager.storage.volumes.homes import is_missing, next_generation
 
@@ -270,7 +272,7 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE
     for volume in volumes:
-        arrived = _arrived(tx, volume, transfer) if step is TransferStep.DONE else volume
+        arrived = _arrived(tx, volume, transfer, now) if step is TransferStep.DONE else volume
         own = volume.transfer or transfer
         if own.step is TransferStep.COPYING and not own.is_move:
             own = _with_result(own, progress_of(tx, volume))
@@ -342,6 +344,11 @@ def _has_stopped(view: View, volume: Volume, transfer: VolumeTransfer) -> bool:
     return all(is_dead(task) for task in claimants(view, volume) if task.node_id == home.id)
 
 
-def _arrived(view: View, volume: Volume, transfer: VolumeTransfer) -> Volume:
+def _arrived(view: View, volume: Volume, transfer: VolumeTransfer, now: int) -> Volume:
     arrived = next_generation(volume, view.node(transfer.to_node), has_data=True, origin=INCOMING)
-    return replace(arrived, moved_from=volume.node_id) if transfer.is_move else replace(arrived, left=None)
+    if transfer.is_move:
+        return replace(arrived, moved_from=volume.node_id)
+    if not volume.awaits_restore and level_of(view) >= LEVEL_0_5:  # a recovery restores the newest backup
+        backup = replace(arrived.backup, follows_restore=True, failures=0)
+        arrived = replace(arrived, restored_at=now, backup=backup)
+    return replace(arrived, left=None)

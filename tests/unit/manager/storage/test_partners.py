@@ -383,3 +383,39 @@ def test_backups_of_only_some_volumes_warn_when_set_up_and_in_each_release(on_mi
 
 def test_volume_update_warns_if_it_backs_up_only_one_volume():
     assert "the backups of data leave out wal" in Database().warnings(VolumeAction.UPDATE, labels={BACKUP: HOURLY})
+
+
+def restore(cluster: Database, **fields) -> None:
+    cluster.command(VolumeAction.RESTORE, snapshot="dddd0", **fields)
+    cluster.respond(Job.RESTORE)
+    cluster.follow()
+
+
+def backup_kinds(cluster: Database) -> dict[str, tuple[bool, bool]]:
+    return {job.name: (job.is_manual, job.keeps_all) for _, job in cluster.jobs(Job.BACKUP)}
+
+
+@pytest.mark.parametrize("plan", ["offsite every=1d keep=1", "offsite cron=0 0 1 7 * keep=1"])
+def test_restore_is_followed_by_one_backup_that_deletes_nothing(cluster, plan):
+    for name in TOGETHER:
+        cluster.command(VolumeAction.UPDATE, name, labels={BACKUP: plan})
+    restore(cluster)
+    assert (cluster.partners(), backup_kinds(cluster)) == (TOGETHER, {"data": (True, True), "wal": (True, True)})
+    cluster.finish_backups()
+    cluster.wait(3600)
+    assert cluster.partners() == {}
+
+
+def test_retry_of_the_backup_after_a_restore_may_make_room_but_displaces_no_scheduled_one(cluster):
+    restore(cluster)
+    cluster.respond(Job.BACKUP, is_done=True, error="the target is full")
+    assert cluster.partners() == {}
+    cluster.wait(31)
+    assert backup_kinds(cluster) == {"data": (True, False), "wal": (True, False)}
+
+
+def test_volumes_of_a_removed_service_stay_partners(cluster):
+    cluster.remove_service(cluster.db.id)
+    cluster.follow()
+    restore(cluster)
+    assert cluster.partners() == TOGETHER

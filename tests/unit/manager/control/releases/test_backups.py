@@ -241,3 +241,17 @@ def test_cancellation_names_the_migration_and_the_command_that_restores():
     stack.report(stack.only_task(stack.named("migrate")).id, TaskState.COMPLETE)
     (completed,) = warnings()
     assert "the earlier version will run on the migrated data" in completed
+
+
+def test_restored_volumes_without_a_service_are_partners_by_the_new_specs():
+    stack = Stack(mount())
+    stack.command(VolumeAction.RESTORE, "lost", target="offsite")
+    stack.respond(VolumeJobKind.RESTORE, is_done=True, partner_snapshots={"log": "ffff"})
+    stack.respond(VolumeJobKind.RESTORE, "log")
+    stack.follow()
+    stack.mounts = [data("lost"), mount("log", backup=YEARLY)]
+    stack.send(2)
+    assert {job.name: job.partners for _, job in stack.jobs(BACKUP)} == {"lost": ("log",), "log": ("lost",)}
+    stack.end_backup("lost")
+    stack.end_backup("log")
+    assert (stack.version(), len(restore_commands(release_of(stack, 2)))) == (2, 1)

@@ -11,6 +11,7 @@ from manager.queries.releases import (
     changed_services,
     expiry_of,
     first_failed_attempt,
+    is_undone,
     last_change,
     pending_backups,
     releases_of,
@@ -107,6 +108,6 @@ def _outcome(view: View, release: Release, now: int) -> tuple[Severity, str] | N
         command = " && ".join(restore_commands(first))
         message += f"; `{command}` restores the data from before release {first.number}, which did not succeed either"
         message += ", and may have damaged the data in later backups"
-    elif commands := restore_commands(release):
-        message += f"; `{' && '.join(commands)}` restores the data from before it"
+    elif restore_commands(release) and not is_undone(view, release):
+        message += f"; `{' && '.join(restore_commands(release))}` restores the data from before it"
     return Severity.WARNING if needs_attention else Severity.NOTE, message

@@ -16,6 +16,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     writers.more_replicas,
     services.mount_settings,
     services.hidden_data,
+    services.renamed_with_volumes,
     services.fewer_replicas,
     services.excluded_homes,
     services.removals,

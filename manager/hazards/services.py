@@ -1,6 +1,7 @@
 """Rules for changes that hide the data of a service, or stop its tasks."""
 
 from collections.abc import Iterator, Sequence
+from itertools import product
 from posixpath import normpath
 
 from core.model import Node, Service, ServiceMode, ServiceSpec, Task
@@ -34,6 +35,19 @@ def hidden_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
     for old, new in (*service_changes(view, proposal), *promotions(view, proposal)):
         texts = _changed_mounts(view, old, new) if old else _abandoned_volumes(view, new)
         yield from (Hazard(HazardCode.HIDDEN, text) for text in texts)
+
+
+def renamed_with_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard if a new service has an empty volume at the path at which a removed one has its data."""
+    changes = list(service_changes(view, proposal))
+    mounted = {mount.name for _, new in changes for mount in data_mounts(view, new)}
+    added = [new for old, new in changes if old is None]
+    for removed in services_named(view, proposal.removed):
+        left = [mount for mount in written_data(view, removed) if mount.name not in mounted]
+        for mount, new in product(left, added):
+            if advice := _rename_advice(mount, data_mounts(view, new)):
+                cause = f"{new.spec.name} does not get {mount} of the removed service {removed.spec.name}"
+                yield Hazard(HazardCode.HIDDEN, cause + advice)
 
 
 def _changed_mounts(view: View, old: Service, new: Service) -> Iterator[str]:

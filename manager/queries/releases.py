@@ -103,15 +103,24 @@ def restore_commands(release: Release) -> list[str]:
     return commands
 
 
+def is_undone(view: View, release: Release) -> bool:
+    """Return whether a user has restored all volumes of the release's backups since its end."""
+    if release.state in ACTIVE:
+        return False
+    ended_at = release.ended_at or release.meta.updated_at
+    volumes = (view.named(Volume, backup.volume) for backup in release.backups)
+    return all(volume is not None and volume.restored_at >= ended_at for volume in volumes)
+
+
 def first_failed_attempt(view: View, release: Release) -> Release | None:
     """Return the first release with backups between the last success and this release, if this one has failed too.
 
-    Its migration may have damaged the data that later releases have backed up.
+    Its migration may have damaged the data that later releases have backed up, unless a user has restored it since.
     """
     if release.cause is None:
         return None
     attempts = [item for item in releases_of(view, release.stack) if release.previous < item.number < release.number]
-    return next((item for item in reversed(attempts) if restore_commands(item)), None)
+    return next((item for item in reversed(attempts) if restore_commands(item) and not is_undone(view, item)), None)
 
 
 def changes_specs(release: Release) -> bool:

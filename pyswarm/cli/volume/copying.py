@@ -215,6 +215,8 @@ def _target_of(volume: api.Volume) -> str:
 
 def _warn_of_earlier_volume(volume: api.Volume, target: str) -> None:
     """Warn if the user may want the data of a removed volume, which a restore without --from does not take."""
+    if "RestoredAt" in volume:  # the user has chosen its data since the removal
+        return
     if not _own_snapshots(volume) or target.lower() not in ("", _target_of(volume).lower()):
         return
     created = seconds_of(volume["CreatedAt"])

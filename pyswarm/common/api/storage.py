@@ -112,6 +112,7 @@ class Volume(Meta, VolumePlace, Schedules):
     Labels: Labels
     Problems: list[str]
     AwaitsRestore: NotRequired[bool]
+    RestoredAt: NotRequired[str]
     Removing: bool
     RemovalError: str
     Left: NotRequired[Departure]

@@ -82,7 +82,7 @@ def show_volume(view: View, volume: Volume, now: int) -> api.Volume:
         "Placement": bindings.policy_of(view, volume.labels).value,
         "Labels": sorted_by_key(volume.labels),
         "Problems": problems.of_volume(view, volume, now),
-        **omit_zero(AwaitsRestore=volume.awaits_restore),
+        **omit_zero(AwaitsRestore=volume.awaits_restore, RestoredAt=optional_time(volume.restored_at)),
         "Removing": volume.removed or bool(volume.removals),
         "RemovalError": volume.removal_error,
         **omit_none(

@@ -539,3 +539,18 @@ async def test_restore_without_a_snapshot_names_the_newest_of_a_removed_volume(p
     await nodes.run("volume backup shop_data", snapshots=(*removed, own, later))
     assert "`pyswarm volume restore shop_data --from bbbb0001`" in (await nodes.run("volume restore shop_data")).stderr
     assert "bbbb0001" not in (await nodes.run(f"volume restore shop_data --from {own.id}")).stderr
+
+
+async def test_snapshot_of_a_removed_volume_is_not_advised_after_a_restore(pyswarm, nodes):
+    await add_backups(pyswarm)
+    await nodes.follow_orders(2)
+    removed = BackupSnapshot("bbbb0001", nodes.volume.meta.created_at - SECOND, tag="removed-1")
+    snapshots = (removed, nodes.volume.newest_snapshot)
+    await nodes.run("volume restore shop_data --from bbbb0001")
+    await nodes.run("volume backup shop_data", snapshots=snapshots)
+    assert removed in nodes.volume.snapshots
+    assert "bbbb0001" not in (await nodes.run("volume restore shop_data")).stderr
+
+
+async def test_restore_of_an_unknown_volume_says_how_to_find_its_backups(pyswarm, nodes):
+    assert "`pyswarm volume backups gone`" in (await pyswarm.run("volume", "restore", "gone")).stderr

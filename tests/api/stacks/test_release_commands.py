@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from core.errors import Unavailable
-from core.model import LogLine, Mount, Secret, Task, TaskState, Volume
+from core.model import LogLine, Mount, Secret, Task, TaskState, Volume, VolumeAction
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
@@ -154,6 +154,10 @@ async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_fa
         text = " ".join((await shop.pyswarm.run(command)).stdout.split())
         assert restore in text
         assert "bad00000" not in text
+
+    await agents.command(VolumeAction.RESTORE, snapshot="4f2a9c1e")
+    await agents.follow_orders(3)
+    assert "volume restore data --target" not in (await shop.pyswarm.run("explain")).stdout
 
 
 async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Shop):

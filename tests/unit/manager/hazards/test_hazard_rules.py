@@ -224,3 +224,12 @@ def test_volume_with_data_is_not_called_empty(cluster):
     cluster.deploy(service("other", mount("full")))
     (hazard,) = judge(cluster, "hidden", service("db", replace(mount("full"), target="/data")))
     assert "empty" not in hazard.message
+
+
+@pytest.mark.parametrize(
+    ("new", "expected"),
+    [(replace(mount("new"), target="/data"), "warned"), (mount(), "silent"), (mount("new"), "silent")],
+)
+def test_service_that_is_renamed_with_its_volume_is_said_to_start_empty(cluster, new, expected):
+    cluster.deploy(service("db", mount()))
+    assert verdict(judge(cluster, "hidden", service("pg", new), removed=["db"])) == expected

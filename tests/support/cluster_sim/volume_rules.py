@@ -104,6 +104,9 @@ class VolumeRules:
         plan, runs, before = settings_of(volume.labels).backup, volume.backup, old.backup
         if plan.schedule is None or before.failures or before.run_id or before.finished_at < before.started_at:
             return
+        if runs.follows_restore:
+            assert before.data_at <= volume.restored_at, f"a restore of {volume.spec.name} causes a second backup"
+            return
         if runs.partners:
             return  # the time or the repetition may be a partner's
         time = plan.schedule.next_after(max(before.started_at, runs.enabled_at))

@@ -19,6 +19,11 @@ def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.T
     update = spec.get("UpdateConfig") or {}
     ports = ready.valid_settings(spec["Labels"]).ports
     opened = sorted({port for task in tasks for port in task["Status"].get("Readiness", {}).get("OpenPorts", ())})
+    if _may_listen_unseen(spec, tasks):
+        return (
+            f"! {name} is down while it restarts, this once: its tasks are from before the policy `safe`, and have not "
+            "reported their ports. If it listens on one, name it under `expose`"
+        )
     if not (ports or opened or _addresses(spec)) or _starts_first(spec):
         return ""
     if 0 < update.get("Parallelism", 1) < len(tasks):
@@ -83,6 +88,13 @@ def early_removals(release: api.Release | None) -> Iterator[str]:
 def _starts_first(spec: api.ServiceSpec) -> bool:
     settings = updates.FAMILY.valid(spec["Labels"]) or updates.Updates()
     return settings.switch or (spec.get("UpdateConfig") or {}).get("Order") == START_FIRST
+
+
+def _may_listen_unseen(spec: api.ServiceSpec, tasks: Sequence[api.Task]) -> bool:
+    """Return whether the service would start first if its tasks had reported an open port, but they report nothing."""
+    if not _starts_first(spec) or (spec.get("UpdateConfig") or {}).get("Order") == START_FIRST:
+        return False
+    return not any("Readiness" in task["Status"] for task in tasks)
 
 
 def _addresses(spec: api.ServiceSpec) -> set[str]:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Readiness
+from core.model import Readiness, ReadyState
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster
@@ -172,3 +172,14 @@ async def test_port_that_moves_between_two_services_is_announced_also_by_a_rollb
     await deploy("proxy")
     assert "! port 8080 is down until shop_web is ready" in (await deploy("web")).stderr
     assert "! port 8080 is down until shop_proxy is ready" in (await pyswarm("stack", "rollback", "-d", "shop")).stderr
+
+
+async def test_first_safe_update_of_a_backend_with_unknown_ports_is_announced(stack, cluster: MemoryCluster):
+    text = "services: {proxy: {image: nginx, depends_on: [api]}, api: {image: 'api:%s'}}"
+    await stack("deploy", text % 1, policy="swarm")
+    (line,) = outages(await stack("plan", text % 2))
+    assert line.startswith("! shop_api is down while it restarts, this once")
+    (api,) = (task for task in cluster.tasks.values() if task.service_name == "shop_api")
+    status = replace(api.status, readiness=Readiness(ReadyState.NOT_LISTENING))
+    await cluster.write(lambda tx: tx.update(replace(api, status=status)))
+    assert outages(await stack("plan", text % 2)) == []

@@ -139,6 +139,7 @@ def restore(
     before = None if new_name else find_volume(client, name)
     if before is not None and snapshot.lower() in ("", LATEST):
         _warn_of_earlier_volume(before, target)
+        _warn_of_replaced_data(before)
     fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off}
     if alone and client.feature_level() >= LEVEL_0_5:  # earlier versions always restore one volume
         fields["Alone"] = True
@@ -231,6 +232,20 @@ def _warn_of_earlier_volume(volume: api.Volume, target: str) -> None:
         f"`pyswarm volume restore {name} --from {newest['ID']}`"
     )
     print_warnings([warning])
+
+
+def _warn_of_replaced_data(volume: api.Volume) -> None:
+    """Warn if the newest backup has data that a restore has replaced, because no backup has followed that yet."""
+    own = _own_snapshots(volume)
+    if not own or "RestoredAt" not in volume or seconds_of(own[-1]["At"]) >= seconds_of(volume["RestoredAt"]):
+        return
+    if "Transfer" not in volume or volume["Transfer"].get("Snapshot") != own[-1]["ID"]:
+        age = ago(volume["RestoredAt"], time.time()).lower()
+        warning = (
+            f"the newest backup of {volume['Name']} is from before the restore {age}, and may have the data that this "
+            f"has replaced. To choose another one of `pyswarm volume backups {volume['Name']}`, add --from"
+        )
+        print_warnings([warning])
 
 
 def _print_newest_backup(volume: api.Volume) -> None:

@@ -554,3 +554,14 @@ async def test_snapshot_of_a_removed_volume_is_not_advised_after_a_restore(pyswa
 
 async def test_restore_of_an_unknown_volume_says_how_to_find_its_backups(pyswarm, nodes):
     assert "`pyswarm volume backups gone`" in (await pyswarm.run("volume", "restore", "gone")).stderr
+
+
+async def test_restore_warns_while_the_newest_backup_has_data_that_an_earlier_restore_has_replaced(pyswarm, nodes):
+    await add_backups(pyswarm)
+    await nodes.follow_orders(2)
+    bad = nodes.volume.newest_snapshot
+    good = BackupSnapshot("aaaa0000", bad.at - SECOND, tag=bad.tag)
+    await nodes.run("volume backup shop_data", snapshots=(good, bad))
+    first = await nodes.run("volume restore shop_data --from aaaa0000", snapshots=(good, bad))
+    assert "from before the restore" not in first.stderr
+    assert "is from before the restore" in (await nodes.run("volume restore shop_data")).stderr

@@ -22,7 +22,7 @@ def cluster() -> Iterator[Cluster]:
 @pytest.fixture
 def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
     yield (shop := Shop(cluster, tmp_path))
-    shop.run("rm", "shop")
+    shop.run("rm", "--volumes", "shop")
 
 
 @pytest.mark.parametrize("node", ["m1", "w1"])

@@ -18,7 +18,7 @@ from core.model import (
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from core.settings.service import settings_of, with_kept_replicas
 from manager.queries.bindings import exclusive_volumes
-from manager.queries.clients import listens
+from manager.queries.clients import is_switching, listens
 from manager.queries.route_owners import route_conflict
 from manager.queries.sidecars import changes_group, is_sidecar, members_of, sidecars_of
 from manager.queries.tasks import is_dirty, is_wanted
@@ -139,7 +139,7 @@ def roll_back(tx: Transaction, service: Service, failure: str, now: int) -> None
             spec=with_kept_replicas(member.previous_spec, member.spec),
             spec_version=member.spec_version + 1,
             previous_spec=None,
-            changed_by="the cluster",
+            changed_by=_author_of_rollback(service),
             canary=None,
         )
         if member is service:
@@ -147,6 +147,17 @@ def roll_back(tx: Transaction, service: Service, failure: str, now: int) -> None
         else:
             tx.update(replace(restored, update_status=status))
     write_status(tx, former, replace(status, is_for_sidecars=_is_for_sidecars(service)))
+
+
+def author_of_revert(release_number: int) -> str:
+    return f"the cluster (revert of release {release_number})"
+
+
+def _author_of_rollback(service: Service) -> str:
+    """Return who undoes the update. A switch goes back before its release knows of the failure."""
+    if service.release is not None and is_switching(service):
+        return author_of_revert(service.release.number)
+    return "the cluster"
 
 
 def early_end(task: Task) -> str:

@@ -24,7 +24,7 @@ from manager.control.releases.watch import Watches, withdraw_names
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
-from manager.orchestrator.update_status import HALTED, state_of
+from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
 from manager.queries.bindings import exclusive_volumes
 from manager.queries.releases import (
     active_release,
@@ -216,7 +216,7 @@ def send(
 
 def _author_of(release: Release) -> str:
     if release.state == State.REVERTING:
-        return f"the cluster (revert of release {release.number})"
+        return author_of_revert(release.number)
     return f"{release.options.by} (release {release.number})".lstrip()
 
 

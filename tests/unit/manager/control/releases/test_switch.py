@@ -69,6 +69,7 @@ def test_crash_in_the_watch_switches_back_to_the_same_tasks(site: Site):
     release = site.deploy(web("fails:10"))
     assert (release.state, release.cause.code) == (State.REVERTED, Cause.TASK_FAILED)
     assert versions_seen(site) == [OLD, ["fails:10"] * 3, ["fails:10"] * 2, OLD]
+    assert site.named("web").changed_by == "the cluster (revert of release 2)"
     site.run(2)
     assert site.serving("web") == old_tasks
 

@@ -10,7 +10,7 @@ from core.settings.paths import SHARED
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
-from manager.queries.bindings import exclusive_volumes, size_of, starts_first
+from manager.queries.bindings import exclusive_volumes, size_of, starts_first, users_of
 from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import is_sidecar, main_of, members_of
@@ -166,9 +166,15 @@ def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
         tasks = _running(view, service)
         if len(tasks) != 1 or (starts_first(view, service) and not exclusive_volumes(view, service)):
             continue
-        if mounts := _served(view, service, tasks):
+        mounts = [mount for mount in _served(view, service, tasks) if not _is_shared(view, mount)]
+        if mounts:
             message = f"{service.spec.name} is down while it restarts, because it has only one task on {mounts[0]}"
             yield Hazard(HazardCode.RESTARTED, message, service=restarted.spec.name)
+
+
+def _is_shared(view: View, mount: DataMount) -> bool:
+    """Return whether several services write to the volume by design, like a web server and its worker."""
+    return mount.is_volume and mount.allows_writers and len(users_of(view, mount.name)) > 1
 
 
 def _restarted(view: View, proposal: Proposal) -> list[Service]:

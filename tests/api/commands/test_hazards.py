@@ -129,6 +129,18 @@ async def test_deployment_warns_of_a_renamed_volume_and_of_the_restart(stack, sh
         ]
 
 
+async def test_restart_of_a_worker_that_shares_its_volume_gives_no_warning(stack, agents):
+    text = """
+    services:
+      web: {image: web, volumes: [media:/media]}
+      worker: {image: "worker:%s", volumes: [media:/media]}
+    volumes: {media: {labels: {pyswarm.volume.sharing: all}}}
+    """
+    await stack("deploy", text % 1)
+    await agents.follow_orders(3)
+    assert "is down" not in (await stack("plan", text % 2)).stderr
+
+
 @pytest.mark.parametrize("ending", ["remove", "mount again"])
 async def test_renamed_volume_needs_attention_until_the_user_decides(stack, shop, agents, pyswarm, ending):
     renamed = await stack("deploy", SHOP.replace("data:/", "other:/"), "--detach=false")

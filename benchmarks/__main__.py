@@ -58,6 +58,7 @@ RUNS = {
     "pauses": "pauses",
     "stacks": "stacks",
     "images": "images",
+    "releases": "releases",
     "routes": "routes",
     "cron": "cron",
     "migration": "migration",

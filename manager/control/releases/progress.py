@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+from core.clock import SECOND
 from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, State
@@ -37,6 +38,9 @@ from manager.state.store import PENDING, View
 READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
 _OF_REVERT = {Progress.DONE: Progress.REVERTED, Progress.FAILED: Progress.FAILED}
 _THE_WATCH = "the end of the watch"
+_THE_OUTPUT = "clients to read its output"
+_OUTPUT_TIME = 3 * SECOND
+"""How long (ns) a revert keeps a failed service. Its removal deletes the output that explains the failure."""
 
 
 def needs_revert(release: Release, member: ReleasedService, service: Service | None) -> bool:
@@ -93,28 +97,40 @@ class Judge:
             return replace(verdict, progress=_OF_REVERT.get(verdict.progress, Progress.REVERTING))
         if release.state == State.REVERTING and needs_revert(release, member, service):
             if service is not None and earlier is None:
-                return Verdict(Progress.WAITING, self._unready_rivals(service) or self._clients_in_revert(service))
+                return Verdict(Progress.WAITING, self._awaited_by_added(service))
             return Verdict(Progress.WAITING, self._port_holders(earlier))
         return Verdict(Progress.REVERTED if earlier is None and service is None else Progress.UNTOUCHED)
 
     def _unready_rivals(self, service: Service) -> list[str]:
         """Return the services that cannot take the clients back yet from a renamed service that still serves."""
-        if service.is_passive or not self._serves(service):
+        if not self._serves(service):
             return []
         unready = [rival for rival in rivals_of(self._view, service) if not self._serves(rival)]
         return [rival.spec.name for rival in unready if self._has_replicas_after_revert(rival)]
 
-    def _clients_in_revert(self, added: Service) -> list[str]:
-        """Return the services whose reverted tasks may still need a service that the release has added.
+    def _awaited_by_added(self, added: Service) -> list[str]:
+        """Return for what a revert waits before it removes a service that the release has added.
 
-        Return none if another service may need what this one has, so that they cannot wait for each other.
+        If the service has the clients of another one, or something else that this may need, its removal is urgent.
         """
-        members = changed_services(self._release)
-        if self._release.watch is None or rivals_of(self._view, added) or any(item.conflict for item in members):
+        if not added.is_passive and rivals_of(self._view, added):
+            return self._unready_rivals(added)
+        if self._release.watch is None or any(item.conflict for item in self._release.services):
             return []
+        if self._has_just_failed(added):
+            return [_THE_OUTPUT]
+        return self._clients_in_revert()
+
+    def _has_just_failed(self, service: Service) -> bool:
+        cause = self._release.cause
+        task = self._view.task(cause.task_id) if cause is not None else None
+        return task is not None and task.service_id == service.id and self._now < task.meta.updated_at + _OUTPUT_TIME
+
+    def _clients_in_revert(self) -> list[str]:
+        """Return the services whose reverted tasks may still need a service that the release has added."""
         earlier = unpacked(self._release.specs).earlier
         names = []
-        for member in members:
+        for member in changed_services(self._release):
             service = self._services.get(member.name)
             if service is None or member.spared or member.name not in earlier:
                 continue

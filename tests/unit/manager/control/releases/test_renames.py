@@ -198,6 +198,17 @@ def test_revert_removes_a_renamed_backend_after_the_new_proxy_has_stopped():
     assert "api" not in site.images()
 
 
+def test_revert_keeps_a_failed_renamed_service_until_clients_could_read_its_output(site: Site):
+    site.send(front("site", "slow:60"), prune=True)
+    site.run(2)
+    task = next(iter(site.store.tasks_of_service(site.named("site").id)))
+    site.report(task.id, TaskState.FAILED, 1)
+    site.run(1)
+    assert (release_of(site, 2).state, site.of_route()) == (State.REVERTING, OLD)
+    assert site.store.task(task.id).desired_state < TaskState.REMOVE
+    assert site.finish(2).state == State.REVERTED
+
+
 def test_failed_migration_leaves_the_pruned_service_alone():
     site = Site()
     site.deploy(front("web", "web:1"), app("back", "back:1"))

@@ -54,7 +54,9 @@ def has_given_up_clients(view: View, task: Task) -> bool:
     service = view.service(task.service_id)
     if service is None:
         return False
-    return service.id in _withdrawn_by(_release_of(view, service)) or (is_switched(service) and not task.is_canary)
+    if service.id in _withdrawn_by(_release_of(view, service)):
+        return has_active_version(service, task)
+    return is_switched(service) and not task.is_canary
 
 
 def _release_of(view: View, service: Service) -> Release | None:

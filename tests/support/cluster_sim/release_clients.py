@@ -78,8 +78,9 @@ class ClientRules:
     def _leads_to(self, peer: NetworkPeer) -> bool:
         """Return whether the service's name leads to the peer, for a withdrawn service at least for old clients."""
         release = newest_release(self._store, "shop")
-        is_withdrawn = release is not None and release.watch is not None and peer.service_id in release.watch.withdrawn
-        return peer.serving or (is_withdrawn and peer.serves_old_clients)
+        if release is None or release.state != State.RUNNING or release.watch is None:
+            return peer.serving
+        return peer.serving or (peer.service_id in release.watch.withdrawn and peer.serves_old_clients)
 
     def _check_outage(self, address: str, tasks: list[Task]) -> None:
         """`tasks` are those that the address has led to until this entry."""

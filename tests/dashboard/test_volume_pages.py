@@ -89,13 +89,15 @@ async def test_dialogs_say_what_a_change_does_to_data(page: Page, dashboard: Das
     await agents.add("w1")
     for target in ("/old", "/new"):
         db = {
-            "image": "db",
+            "image": f"db:{target.lstrip('/')}",
             "volumes": [f"data:{target}"],
             "deploy": {"placement": {"constraints": ["node.role==worker"]}},
         }
         file = json.dumps({"services": {"db": db}, "volumes": {"data": {}}})
         await PyswarmCli(dashboard.path)("stack", "deploy", "-d", "--resolve-image=never", "-c-", "shop", stdin=file)
         await agents.follow_orders()
+    await open_without_reload(page, "/service/shop_db")
+    await expect(page.locator("main")).to_contain_text("db:new")  # a dialog refuses settings that have changed since
     dialog = page.get_by_role("dialog")
     for path, button, value, note in (
         ("/service/shop_db", "Scale", "2", "several replicas of shop_db may write to volume shop_data"),

@@ -81,7 +81,7 @@ class Sharing(StrEnum):
 
 
 class FromImage(StrEnum):
-    """What a node does if a volume hides files that an image has changed."""
+    """Selects how a node handles an image's changed files that a volume hides."""
 
     WARN = "warn"
     ADD = "add"

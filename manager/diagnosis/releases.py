@@ -91,23 +91,42 @@ def sources_of_errors(view: View, release: Release) -> dict[str, Finding]:
 
 
 def _outcome(view: View, release: Release, now: int) -> tuple[Severity, str] | None:
-    name, cause = f"release {release.number}", release.cause
+    """Return the severity and the message of a release that runs or has failed; None for any other."""
     if release.state in ACTIVE:
-        changed = ", ".join(member.name for member in changed_services(release))
-        age = whole_seconds(now - release.meta.created_at)
-        if volumes := pending_backups(release):
-            changed += f" after the backup of {', '.join(volumes)}"
-        return Severity.PROGRESS, f"{name} is still {release.state} after {age}; it changes {changed}"
+        return Severity.PROGRESS, _on_active(release, now)
+    cause = release.cause
     if cause is None or release.state == State.SUPERSEDED:
         return None
+    ending = "has failed"
+    if release.state == State.REVERTED:
+        ending = "was reverted"
+    parts = (f"release {release.number} {ending}", cause.service, cause.message)
+    message = ": ".join(filter(None, parts)) + _restore_advice(view, release)
     ended_at = release.ended_at or release.meta.updated_at
-    needs_attention = cause.code != Cause.CANCELLED and now - ended_at < ROLLBACK_WARNING
-    ending = f"{name} {'was reverted' if release.state == State.REVERTED else 'has failed'}"
-    message = ": ".join(filter(None, (ending, cause.service, cause.message)))
-    if first := first_failed_attempt(view, release):
+    if cause.code != Cause.CANCELLED and now - ended_at < ROLLBACK_WARNING:
+        return Severity.WARNING, message
+    return Severity.NOTE, message
+
+
+def _on_active(release: Release, now: int) -> str:
+    changed = ", ".join(member.name for member in changed_services(release))
+    volumes = pending_backups(release)
+    if volumes:
+        changed += f" after the backup of {', '.join(volumes)}"
+    age = whole_seconds(now - release.meta.created_at)
+    return f"release {release.number} is still {release.state} after {age}; it changes {changed}"
+
+
+def _restore_advice(view: View, release: Release) -> str:
+    """Return the end of a sentence that names the backup to restore; empty if there is none."""
+    first = first_failed_attempt(view, release)
+    if first is not None:
         command = " && ".join(restore_commands(first))
-        message += f"; `{command}` restores the data from before release {first.number}, which did not succeed either"
-        message += ", and may have damaged the data in later backups"
-    elif restore_commands(release) and not is_undone(view, release):
-        message += f"; `{' && '.join(restore_commands(release))}` restores the data from before it"
-    return Severity.WARNING if needs_attention else Severity.NOTE, message
+        return (
+            f"; `{command}` restores the data from before release {first.number}, which did not succeed either, "
+            "and may have damaged the data in later backups"
+        )
+    command = " && ".join(restore_commands(release))
+    if not command or is_undone(view, release):
+        return ""
+    return f"; `{command}` restores the data from before it"

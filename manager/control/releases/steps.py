@@ -53,7 +53,7 @@ Routing = Callable[[Sequence[str]], RoutingStatus]
 
 @dataclass(frozen=True, slots=True)
 class Leader:
-    """What the steps of a release need besides the store."""
+    """Holds the leader's state and services that the steps of a release use besides the store."""
 
     ids: IdSource
     routing: Routing

@@ -18,7 +18,7 @@ LEVEL_0_4 = 6
 `recover`, checks of backups, log limits, and the routes' `https`, `idempotent`, `password` and access log."""
 LEVEL_0_5 = 7
 """Version 0.5.0 adds safeguards for volumes and their backups, the detection of cloned nodes, releases that keep
-the old version during their watch, and the routes' `check`."""
+the old version during their watch, the routes' `check`, and tasks that wait for their node or their replacement."""
 LEVEL = LEVEL_0_5
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"

@@ -10,6 +10,10 @@ from core.clock import MILLISECOND, SECOND
 
 MISSED_HEARTBEATS = 3
 """The number of missed heartbeats after which a node counts as down."""
+NODE_GRACE_PERIOD = 20 * SECOND
+"""The default time (ns) for which all tasks wait for a node that is down."""
+LONGEST_NODE_WAIT = 300 * SECOND
+"""The time (ns) for which tasks wait for a node that is down, if no other node may take them over."""
 _NODES_PER_STEP = 100
 """Times that are sent to all nodes grow in steps, so that most joins cause no broadcast."""
 _TASKS_PER_NODE = 50

@@ -5,11 +5,13 @@ from collections.abc import Callable, Sequence
 from core.ids import IdSource
 from manager.allocator import Allocator
 from manager.ca import RootRotator
-from manager.dispatcher import Orphans
+from manager.dispatcher import Orphans, Silences
 from manager.images.keeper import ImageKeeper
 from manager.orchestrator import (
+    Bypasses,
     ConstraintEnforcer,
     GlobalOrchestrator,
+    Mover,
     Reaper,
     Rebalancer,
     ReplicatedOrchestrator,
@@ -43,6 +45,7 @@ def new_controllers(
 ) -> Sequence[Controller]:
     """Return new controllers. `is_suspect` returns whether the connection to a node is broken."""
     return (
+        Silences(),
         Orphans(),
         RootRotator(),
         ConstraintEnforcer(),
@@ -52,6 +55,7 @@ def new_controllers(
         Autoscaler(readings or Readings(), traffic, is_suspect),
         CanarySupervisor(ids, traffic),
         ReplicatedOrchestrator(ids),
+        Mover(ids),
         GlobalOrchestrator(ids),
         Leases(),
         JobOrchestrator(ids),
@@ -59,6 +63,7 @@ def new_controllers(
         UpdateSupervisor(ids),
         Rebalancer(ids),
         SidecarOrchestrator(ids),
+        Bypasses(),
         Starter(),
         StartOrder(),
         Allocator(),

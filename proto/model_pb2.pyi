@@ -1416,6 +1416,7 @@ class ClusterSpec(_message.Message):
     LOG_LIMIT_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
     BACKUP_CHECK_FIELD_NUMBER: _builtins.int
+    NODE_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     task_history_limit: _builtins.int
     heartbeat_period: _builtins.int
@@ -1435,6 +1436,7 @@ class ClusterSpec(_message.Message):
     log_limit: _builtins.int
     backup: _builtins.str
     backup_check: _builtins.int
+    node_grace_period: _builtins.int
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1463,21 +1465,26 @@ class ClusterSpec(_message.Message):
         log_limit: _builtins.int | None = ...,
         backup: _builtins.str = ...,
         backup_check: _builtins.int | None = ...,
+        node_grace_period: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_release_history", b"_release_history", "backup_check", b"backup_check", "log_driver", b"log_driver", "log_limit", b"log_limit", "release_history", b"release_history"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_node_grace_period", b"_node_grace_period", "_release_history", b"_release_history", "backup_check", b"backup_check", "log_driver", b"log_driver", "log_limit", b"log_limit", "node_grace_period", b"node_grace_period", "release_history", b"release_history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_release_history", b"_release_history", "auto_lock", b"auto_lock", "backup", b"backup", "backup_check", b"backup_check", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "log_limit", b"log_limit", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "release_history", b"release_history", "release_policy", b"release_policy", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_node_grace_period", b"_node_grace_period", "_release_history", b"_release_history", "auto_lock", b"auto_lock", "backup", b"backup", "backup_check", b"backup_check", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "log_limit", b"log_limit", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "node_grace_period", b"node_grace_period", "release_history", b"release_history", "release_policy", b"release_policy", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_check: _TypeAlias = _typing.Literal["backup_check"]  # noqa: Y015
     _WhichOneofArgType__backup_check: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check"]  # noqa: Y015
     _WhichOneofReturnType__log_limit: _TypeAlias = _typing.Literal["log_limit"]  # noqa: Y015
     _WhichOneofArgType__log_limit: _TypeAlias = _typing.Literal["_log_limit", b"_log_limit"]  # noqa: Y015
+    _WhichOneofReturnType__node_grace_period: _TypeAlias = _typing.Literal["node_grace_period"]  # noqa: Y015
+    _WhichOneofArgType__node_grace_period: _TypeAlias = _typing.Literal["_node_grace_period", b"_node_grace_period"]  # noqa: Y015
     _WhichOneofReturnType__release_history: _TypeAlias = _typing.Literal["release_history"]  # noqa: Y015
     _WhichOneofArgType__release_history: _TypeAlias = _typing.Literal["_release_history", b"_release_history"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__backup_check) -> _WhichOneofReturnType__backup_check | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__log_limit) -> _WhichOneofReturnType__log_limit | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__node_grace_period) -> _WhichOneofReturnType__node_grace_period | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__release_history) -> _WhichOneofReturnType__release_history | None: ...
 
@@ -1935,19 +1942,25 @@ class NodeStatus(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     ADDR_FIELD_NUMBER: _builtins.int
+    DOWN_SINCE_FIELD_NUMBER: _builtins.int
+    SILENCE_FIELD_NUMBER: _builtins.int
     state: _builtins.int
     message: _builtins.str
     addr: _builtins.str
+    down_since: _builtins.int
+    silence: _builtins.int
     def __init__(
         self,
         *,
         state: _builtins.int = ...,
         message: _builtins.str = ...,
         addr: _builtins.str = ...,
+        down_since: _builtins.int = ...,
+        silence: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "message", b"message", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "down_since", b"down_since", "message", b"message", "silence", b"silence", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2836,6 +2849,8 @@ class Task(_message.Message):
     MAIN_FIELD_NUMBER: _builtins.int
     PEERS_FIELD_NUMBER: _builtins.int
     LOG_LIMIT_FIELD_NUMBER: _builtins.int
+    IS_LEAVING_FIELD_NUMBER: _builtins.int
+    IS_BYPASSED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2847,6 +2862,8 @@ class Task(_message.Message):
     is_canary: _builtins.bool
     scheduled_at: _builtins.int
     log_limit: _builtins.int
+    is_leaving: _builtins.bool
+    is_bypassed: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2891,10 +2908,12 @@ class Task(_message.Message):
         main: Global___MainTask | None = ...,
         peers: Global___Peers | None = ...,
         log_limit: _builtins.int = ...,
+        is_leaving: _builtins.bool = ...,
+        is_bypassed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_canary", b"is_canary", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_canary", b"is_canary", "is_leaving", b"is_leaving", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015

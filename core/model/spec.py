@@ -248,6 +248,8 @@ class ClusterSpec:
     """The plan of the cluster's own backups, like that of a volume; `off` or empty for none."""
     backup_check: int | None = None
     """The interval of the checks of backup targets; 0 is off, and None the default."""
+    node_grace_period: int | None = None
+    """How long a task that must not run twice waits for its node when that is down; None is the default."""
 
 
 @dataclass(frozen=True, slots=True)

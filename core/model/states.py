@@ -30,6 +30,17 @@ class NodeState(IntEnum):
     DISCONNECTED = 3
 
 
+class Silence(IntEnum):
+    """Says which tasks wait for a node that is down, because their containers may still run."""
+
+    NONE = 0
+    """No task waits."""
+    SHORT = 1
+    """All tasks wait, because the cluster's grace period is not over."""
+    LONG = 2
+    """Only those tasks wait that no other node may take over."""
+
+
 class Availability(IntEnum):
     ACTIVE = 0
     PAUSE = 1

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from core.levels import LEVEL
 from core.model.spec import Binding, Platform, PortConfig, Resources
-from core.model.states import NodeState, Protocol, Reachability, ReadyState, TaskState, UpdateState
+from core.model.states import NodeState, Protocol, Reachability, ReadyState, Silence, TaskState, UpdateState
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +90,9 @@ class NodeStatus:
     message: str = ""
     addr: str = ""
     """Without port."""
+    down_since: int = 0
+    """When the node was marked as down; 0 in other states, and if an earlier version has marked it."""
+    silence: Silence = Silence.NONE
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,6 +90,10 @@ class Task:
     peers: Peers | None = None
     log_limit: int = 0
     """The cluster's limit for the task's log, in bytes; 0 for none."""
+    is_leaving: bool = False
+    """Whether the task only runs on until another task of its slot does. See `manager.orchestrator.moves`."""
+    is_bypassed: bool = False
+    """Whether clients go to the service's other tasks, because this task's node is down."""
 
     @property
     def shown_slot(self) -> int:

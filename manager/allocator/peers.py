@@ -4,10 +4,11 @@ from dataclasses import replace
 from itertools import islice
 
 from core.levels import LEVEL_0_5
-from core.model import Peers, ReadyState, Task
+from core.model import Peers, ReadyState, Task, TaskState
 from core.settings.service import settings_of
 from manager.queries.handover import rivals_of
 from manager.queries.tasks import is_running, is_wanted
+from manager.queries.waits import may_still_run
 from manager.state.store import View, slot_of
 from manager.state.store.level import level_of
 
@@ -25,9 +26,11 @@ def peers_of(view: View, task: Task) -> Peers | None:
     if ports is None:
         return None
     others = _other_tasks(view, task)
-    running = [other for other in others if is_running(view, other)]
+    running = [other for other in others if other.status.state is TaskState.RUNNING and may_still_run(view, other)]
     checks = [other.status.readiness for other in running if other.status.readiness]
-    reachable = sorted((other for other in running if other.addresses), key=is_wanted, reverse=True)
+    reachable = sorted(
+        (other for other in running if other.addresses and is_running(view, other)), key=is_wanted, reverse=True
+    )
     peers = Peers(
         listen=any(check.state is ReadyState.READY or ports.intersection(check.open_ports) for check in checks),
         address=reachable[0].addresses[0].address.partition("/")[0] if reachable else "",

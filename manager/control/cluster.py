@@ -67,6 +67,7 @@ def _merged_spec(view: View, given: ClusterSpec, present: ClusterSpec) -> Cluste
         log_limit=present.log_limit if given.log_limit is None else given.log_limit,
         backup=_backup_plan(view, given.backup, present.backup),
         backup_check=present.backup_check if given.backup_check is None else given.backup_check,
+        node_grace_period=present.node_grace_period if given.node_grace_period is None else given.node_grace_period,
     )
 
 

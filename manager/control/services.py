@@ -28,7 +28,7 @@ from manager.control.superseding import note_change, note_removal
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
-from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of
+from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, starts_first, state_of
 from manager.queries.handover import may_share_ports
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
@@ -182,7 +182,7 @@ def rebalance_service(tx: Transaction, ref: str, max_unavailable: int, order: Up
     if is_unfinished(service):
         paused = ", and the update is paused" if state_of(service) in HALTED else ""
         raise FailedPrecondition(f"service {service.spec.name} is being updated{paused}: rebalance it after the update")
-    if is_router(service.spec.task):
+    if is_router(service.spec.task) or starts_first(tx, service):
         order = UpdateOrder.START_FIRST
     tx.update(replace(service, rebalance=Rebalance(max_unavailable, order, started_at=now, progress_at=now)))
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from core.ids import IdSource
 from core.model import Node, NodeState, Task, TaskState, TaskStatus
-from manager.orchestrator.restart import move_if_needed
+from manager.orchestrator.moves import move_if_needed
 from manager.queries.tasks import example_task, is_live
 from manager.scheduler import Scheduler
 from manager.state.controller_runner import Controller

@@ -12,8 +12,9 @@ from manager.diagnosis import sidecars
 from manager.diagnosis.failures import failures, not_restarted
 from manager.diagnosis.hidden_files import of_hidden_files
 from manager.diagnosis.kills import of_kills
+from manager.diagnosis.moves import moves
 from manager.diagnosis.nodes import on_nodes
-from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unplaced
+from manager.diagnosis.placement import is_on_down_node, is_waiting, lost_nodes, main_reason, unplaced
 from manager.diagnosis.releases import since_release, suspected_release
 from manager.diagnosis.tasks import assigned
 from manager.images.findings import missing_copies
@@ -25,6 +26,7 @@ from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
+from manager.queries.waits import lost_migration, unknown_end
 from manager.routing.canary import awaited
 from manager.state.store import View
 from manager.storage.volumes import findings
@@ -54,6 +56,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *of_cron_job(view, service, now),
         *unplaced(view, service, live, now),
         *lost_nodes(view, service, live),
+        *moves(view, service, live, now),
         *missing_copies(view, service, live),
         *_failing_dependencies(view, service, now),
         *_failures(view, stable, live, now),
@@ -117,6 +120,9 @@ def _halted(view: View, service: Service) -> Iterator[Finding]:
     if not tasks:  # as after a restore of the cluster
         message = f"{service.spec.name} does not run, because it belongs to or depends on a release that was undone"
         yield Finding(Code.NOT_RESTARTED, Severity.NOTE, message, "the next deployment runs it")
+    elif lost := lost_migration(view, service):
+        advice = "check whether it has left half of its work. The next deployment runs it"
+        yield Finding(Code.NOT_RESTARTED, Severity.WARNING, unknown_end(view, lost), advice)
     elif not has_completed(view, service) and not any(map(is_live, tasks)):
         release = f"release {service.release.number}" if service.release else "its release"
         message = f"{service.spec.name} has not completed, and gets no further task because {release} has ended"
@@ -231,7 +237,8 @@ def _replicas(view: View, service: Service, live: Sequence[Task], found: Sequenc
     if mode.is_job or any(item.severity is not Severity.NOTE or item.code is Code.NOT_RESTARTED for item in found):
         return []
     running = sum(is_running(view, task) and not is_dirty(view, task, service) for task in live)
-    desired = replicas_of(service) if mode is ServiceMode.REPLICATED else max(1, len(live))
+    reachable = sum(not is_on_down_node(view, task) for task in live)
+    desired = replicas_of(service) if mode is ServiceMode.REPLICATED else max(1, reachable)
     if running >= desired:
         return []
     return [

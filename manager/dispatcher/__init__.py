@@ -3,5 +3,6 @@
 from manager.dispatcher.dispatcher import Dispatcher
 from manager.dispatcher.orphans import Orphans
 from manager.dispatcher.servicer import DispatcherServicer
+from manager.dispatcher.silences import Silences
 
-__all__ = ["Dispatcher", "DispatcherServicer", "Orphans"]
+__all__ = ["Dispatcher", "DispatcherServicer", "Orphans", "Silences"]

@@ -138,7 +138,7 @@ class LeaderTerm(Generic[Feeds]):
         self.liveness.registering(node_id, now)
         size = OBJECT_SIZE + encode(description).ByteSize()
         decide = partial(
-            nodes.register, node_id=node_id, description=description, addr=machine.addr, machine_id=machine.id
+            nodes.register, node_id=node_id, description=description, addr=machine.addr, machine_id=machine.id, now=now
         )
         try:
             await self._writes.submit(decide, size, urgent=True)

@@ -223,12 +223,10 @@ class LivenessMonitor:
         def is_overdue(node_id: str) -> bool:
             return not self._liveness.is_alive(node_id)
 
+        decide = partial(nodes.set_state, state=state, message=message, holds=is_overdue, now=self._clock.now())
         while True:
             writes = [
-                self._writes.submit(
-                    partial(nodes.set_state, node_id=node_id, state=state, message=message, holds=is_overdue),
-                    urgent=state is not NodeState.DOWN,
-                )
+                self._writes.submit(partial(decide, node_id=node_id), urgent=state is not NodeState.DOWN)
                 for node_id in node_ids
             ]
             results = await asyncio.gather(*writes, return_exceptions=True)

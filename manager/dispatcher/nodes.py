@@ -11,9 +11,9 @@ from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
 from core.levels import LEVEL_0_5
-from core.model import Node, NodeDescription, NodeState, NodeStatus
+from core.model import Node, NodeDescription, NodeState, NodeStatus, Silence
 from core.text import has_control_characters
-from manager.state.store import Transaction
+from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from proto import dispatcher_pb2 as pb
 
@@ -77,7 +77,9 @@ def host_of(peer: str) -> str:
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
-def register(tx: Transaction, node_id: str, description: NodeDescription, addr: str, machine_id: str = "") -> None:
+def register(
+    tx: Transaction, node_id: str, description: NodeDescription, addr: str, machine_id: str = "", now: int = 0
+) -> None:
     """Store the node's description and address. The node is down if its engine does not work.
 
     Raises NotFound if the node was removed.
@@ -86,7 +88,8 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
     if node is None:
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
     state = NodeState.DOWN if description.engine_error else NodeState.READY
-    registered = replace(node, status=NodeStatus(state, description.engine_error, addr), description=description)
+    status = replace(_next_status(tx, node.status, state, description.engine_error, now), addr=addr)
+    registered = replace(node, status=status, description=description)
     if level_of(tx) >= LEVEL_0_5:
         registered = replace(registered, machine_id=machine_id)
     if node.description is None:
@@ -133,11 +136,22 @@ def update(tx: Transaction, node_id: str, change: Callable[[Node], Node]) -> Non
         _update(tx, node, change(node))
 
 
-def set_state(tx: Transaction, node_id: str, state: NodeState, message: str, holds: Callable[[str], bool]) -> None:
+def set_state(
+    tx: Transaction, node_id: str, state: NodeState, message: str, holds: Callable[[str], bool], now: int
+) -> None:
     """Set the node's state if the reason for this state still applies. `holds` checks the reason."""
     node = tx.node(node_id)
     if node is not None and holds(node_id):
-        _update(tx, node, replace(node, status=NodeStatus(state, message, node.status.addr)))
+        _update(tx, node, replace(node, status=_next_status(tx, node.status, state, message, now)))
+
+
+def _next_status(view: View, status: NodeStatus, state: NodeState, message: str, now: int) -> NodeStatus:
+    """Return the status with the new state. When a node goes down, its tasks begin to wait for it."""
+    if state is status.state:
+        return replace(status, message=message)
+    if state is NodeState.DOWN and level_of(view) >= LEVEL_0_5:
+        return NodeStatus(state, message, status.addr, down_since=now, silence=Silence.SHORT)
+    return NodeStatus(state, message, status.addr)
 
 
 def _update(tx: Transaction, old: Node, new: Node) -> None:

@@ -11,7 +11,11 @@ from dataclasses import dataclass
 
 from core.clock import MILLISECOND, SECOND
 from core.logs import logger
+from core.model import Task
 from manager.dispatcher.feed import Term, Timer
+from manager.queries.clients import drain_timeout_of
+from manager.queries.nodes import is_lost, is_silent
+from manager.state.store import Commit
 
 GRACE = 20 * MILLISECOND
 """The time (ns) from the last acknowledgement until a task stops.
@@ -20,6 +24,8 @@ Connections that were already on their way at the last acknowledgement can still
 """
 LIMIT = 10 * SECOND
 """The maximum time (ns) that a task waits for nodes that are connected but slow."""
+STOP_LIMIT = 30 * SECOND
+"""The same for a stop, which also waits for silent nodes. The task's agent has a limit of its own."""
 
 log = logger("manager.dispatcher")
 
@@ -37,10 +43,11 @@ class _Round:
 
 
 class Acks:
-    """Releases tasks `grace` ns after the last acknowledgement, or after LIMIT."""
+    """Releases tasks `grace` ns after the last acknowledgement, or after `limit` ns."""
 
-    def __init__(self, grace: int) -> None:
+    def __init__(self, grace: int, limit: int = LIMIT) -> None:
         self._grace = grace
+        self._limit = limit
         self._rounds: list[_Round] = []
         self._waiting: Counter[str] = Counter()
         """Maps task ids to the number of rounds in which the task waits."""
@@ -50,7 +57,7 @@ class Acks:
 
         Do not wait for nodes that connect later, because the first state that they receive contains this version.
         """
-        round_ = _Round(version, tuple(task_ids), set(nodes), now + LIMIT)
+        round_ = _Round(version, tuple(task_ids), set(nodes), now + self._limit)
         if not round_.tasks or not (round_.nodes or self._grace):
             return
         self._waiting.update(round_.tasks)
@@ -104,11 +111,11 @@ class Acks:
 class AckTimer:
     """Releases each task that need not wait any longer."""
 
-    def __init__(self, term: Term, grace: int) -> None:
+    def __init__(self, term: Term, grace: int, limit: int = LIMIT) -> None:
         self._clock = term.clock
         self._call_later = term.call_later
         self._on_release = term.release
-        self._acks = Acks(grace)
+        self._acks = Acks(grace, limit)
         self._timer: Timer | None = None
         self._next_release = asyncio.Event()
 
@@ -150,3 +157,36 @@ class AckTimer:
         self._next_release.set()
         self._next_release = asyncio.Event()
         self._schedule()
+
+
+class StopTimer(AckTimer):
+    """Also waits for nodes without a session until they are lost, because they may still send clients to the tasks."""
+
+    def __init__(self, term: Term) -> None:
+        super().__init__(term, GRACE, STOP_LIMIT)
+        self._store = term.store
+        self._sessions = term.sessions
+        self._absent = {node.id for node in term.store.nodes() if is_silent(node)}
+
+    @property
+    def nodes(self) -> set[str]:
+        """The ids of the nodes that may send clients to tasks."""
+        return self._absent | self._sessions.keys()
+
+    def node_left(self, node_id: str) -> None:
+        self._absent.add(node_id)
+        self._check(node_id)
+
+    def observe(self, commit: Commit) -> None:
+        for event in commit.events if self._absent else ():
+            if event.object.id in self._absent:
+                self._check(event.object.id)
+
+    def holds_up(self, task: Task) -> bool:
+        """Return whether the task's agent should wait for longer than usual, because no other task waits for it."""
+        return self.is_waiting(task.id) and drain_timeout_of(self._store, task) > 0
+
+    def _check(self, node_id: str) -> None:
+        if is_lost(self._store.node(node_id)):
+            self._absent.discard(node_id)
+            super().node_left(node_id)

@@ -30,6 +30,7 @@ from core.settings.one_offs import OF_STACK
 from core.settings.routes import is_router
 from core.settings.task_template import hostname_of
 from core.settings.teams import stack_of
+from manager.queries.clients import is_up
 from manager.queries.encryption import can_encrypt
 
 SHORT_ID = 12
@@ -95,14 +96,7 @@ def peers_of(
     addresses: dict[str, tuple[str, ...]] = {}
     for item in task.addresses:
         addresses[item.network_id] = (*addresses.get(item.network_id, ()), _without_prefix(item.address))
-    container = task.status.container
-    is_up = (
-        task.status.state is TaskState.RUNNING
-        and task.desired_state < TaskState.SHUTDOWN
-        and container is not None
-        and container.address != ""
-        and node.status.state is not NodeState.DOWN
-    )
+    runs = is_up(task, node)
     names = _names(task, node)
     node_addr = reach_of(node)[0]
     return {
@@ -114,9 +108,9 @@ def peers_of(
             task.service_id,
             () if network_id in ingress else names[:1] if network_id in shared else names,
             # The ingress state, not this value, determines which tasks get connections to published ports.
-            is_up and may_serve and network_id not in ingress,
+            runs and may_serve and network_id not in ingress,
             is_router(task),
-            serves_old_clients=is_up and is_former and network_id not in ingress,
+            serves_old_clients=runs and is_former and network_id not in ingress,
         )
         for network_id, found in addresses.items()
     }

@@ -13,9 +13,10 @@ from core.model import NetworkAck, NetworkError, Node, Service, Task
 from manager.allocator import tunnels
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.nodes import MAX_TEXT
-from manager.networks.acks import GRACE, AckTimer
+from manager.networks.acks import AckTimer, StopTimer
 from manager.networks.key_rotation import KeyRotations
 from manager.networks.network_state import Effect, NetworkTable, NodeNetworks
+from manager.networks.uninformed import UninformedNodes
 from manager.state.store import Commit, EventKind
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
@@ -44,7 +45,8 @@ class NetworkFeed(Feed):
         """The ids of the nodes that receive the next broadcast if they are connected."""
         self._broadcast_timer: Timer | None = None
         self._starting = AckTimer(term, 0)
-        self._stopping = AckTimer(term, GRACE)
+        self._stopping = StopTimer(term)
+        self._uninformed = UninformedNodes(term)
         self._rotations = KeyRotations(term.store, self._table, term.clock.now())
         self._store_has_changed = asyncio.Event()
         self._rotation_timer: Timer | None = None
@@ -69,7 +71,9 @@ class NetworkFeed(Feed):
         if self._audience and self._broadcast_timer is None:
             delay = max(0, self._broadcast_at - self._clock.now()) / SECOND
             self._broadcast_timer = self._call_later(delay, self._broadcast)
-        self._wait(effect, self._sessions)
+        self._stopping.observe(commit)
+        self._wait(effect, self._sessions.keys())
+        self._uninformed.observe(commit)
         self._store_has_changed.set()
         self._rotations.observe(commit.events, self._clock.now())
         self._check_rotations_soon()
@@ -78,10 +82,12 @@ class NetworkFeed(Feed):
         """Record that the node has applied all changes up to `version`."""
         self._starting.acked(node_id, version)
         self._stopping.acked(node_id, version)
+        self._uninformed.acked(node_id)
         self._rotations.acked(node_id, version)
         self._check_rotations_soon()
 
     def node_left(self, node_id: str) -> None:
+        self._uninformed.node_left(node_id)
         self._starting.node_left(node_id)
         self._stopping.node_left(node_id)
 
@@ -93,7 +99,9 @@ class NetworkFeed(Feed):
 
     def may_start(self, task: Task) -> bool:
         """Return whether the task has addresses, and all nodes of its networks have them and its node's key."""
-        return bool(task.addresses) and not (self._starting.is_waiting(task.id) or self._table.waits_for_key(task.id))
+        if not task.addresses or self._starting.is_waiting(task.id) or self._table.waits_for_key(task.id):
+            return False
+        return not self._uninformed.holds_up(task)
 
     async def until_connected(self, attachment_id: str) -> None:
         """Wait until the nodes have received the addresses of an attached container, which belongs to no service."""
@@ -104,6 +112,9 @@ class NetworkFeed(Feed):
 
     def may_stop(self, task: Task) -> bool:
         return not self._stopping.is_waiting(task.id)
+
+    def awaits_responses(self, task: Task) -> bool:
+        return self._stopping.holds_up(task)
 
     def _receive(self, session: Session, message: model_pb2.NetworkAck) -> None:
         ack, node_id = decode(NetworkAck, message), session.node_id
@@ -140,10 +151,12 @@ class NetworkFeed(Feed):
         for node_id in receivers:
             self._sessions[node_id].send(self, is_broadcast=True)
 
-    def _wait(self, effect: Effect, alive: Iterable[str]) -> None:
-        for timer, waiting in ((self._starting, effect.starting), (self._stopping, effect.stopping)):
-            for networks, task_ids in waiting.items():
-                timer.begin(self._table.version, task_ids, self._table.nodes_of(networks).intersection(alive))
+    def _wait(self, effect: Effect, alive: Collection[str]) -> None:
+        version = self._table.version
+        for networks, task_ids in effect.starting.items():
+            self._starting.begin(version, task_ids, self._table.nodes_of(networks).intersection(alive))
+        for networks, task_ids in effect.stopping.items():
+            self._stopping.begin(version, task_ids, self._table.nodes_of(networks) & self._stopping.nodes.union(alive))
 
 
 def with_network_errors(node: Node, errors: Iterable[NetworkError]) -> Node:

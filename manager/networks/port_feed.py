@@ -10,7 +10,7 @@ from core.levels import LEVEL, LEVEL_0_3
 from core.model import IngressAck, Node, PortError, PublishMode, Task, TaskState
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.nodes import MAX_TEXT
-from manager.networks.acks import GRACE, AckTimer
+from manager.networks.acks import StopTimer
 from manager.networks.ingress_state import IngressTable, NodePorts
 from manager.state.store import Commit
 from manager.state.version_skew import unsupported_ports
@@ -35,12 +35,13 @@ class PortFeed(Feed):
         self._networks = networks
         self._table = IngressTable(term.store, term.store.index)
         self._sent: WeakKeyDictionary[Session, NodePorts] = WeakKeyDictionary()
-        self._stopping = AckTimer(term, GRACE)
+        self._stopping = StopTimer(term)
         self._broadcast_version = self._table.version
         self._timer: Timer | None = None
 
     def begin(self, alive: Collection[str]) -> None:
-        self._stopping.begin(self._table.version, (t.id for t in self.term.store.tasks() if _is_stopping(t)), alive)
+        task_ids = [task.id for task in self.term.store.tasks() if _is_stopping(task)]
+        self._stopping.begin(self._table.version, task_ids, self._stopping.nodes.union(alive))
 
     def close(self) -> None:
         self._stopping.close()
@@ -51,8 +52,9 @@ class PortFeed(Feed):
         change = self._table.observe(self.term.store, commit.events, commit.index)
         if change.is_new and self._timer is None:
             self._timer = self.term.call_later(0, self._broadcast)
+        self._stopping.observe(commit)
         if change.stopping:
-            self._stopping.begin(self._table.version, change.stopping, self.term.sessions)
+            self._stopping.begin(self._table.version, change.stopping, self._stopping.nodes)
 
     def open(self, session: Session, registration: pb.Register) -> None:
         ports = self._sent[session] = NodePorts()
@@ -68,6 +70,9 @@ class PortFeed(Feed):
 
     def may_stop(self, task: Task) -> bool:
         return not self._stopping.is_waiting(task.id)
+
+    def awaits_responses(self, task: Task) -> bool:
+        return self._stopping.holds_up(task)
 
     def _broadcast(self) -> None:
         table, sessions, self._timer = self._table, self.term.sessions, None

@@ -4,8 +4,10 @@ The controllers derive their state from stored objects. For example, they count 
 tasks. A new leader therefore continues where the previous one stopped.
 """
 
+from manager.orchestrator.bypass import Bypasses
 from manager.orchestrator.enforcer import ConstraintEnforcer
 from manager.orchestrator.global_services import GlobalOrchestrator
+from manager.orchestrator.moves import Mover
 from manager.orchestrator.reaper import Reaper
 from manager.orchestrator.rebalance import Rebalancer
 from manager.orchestrator.replicated import ReplicatedOrchestrator
@@ -15,8 +17,10 @@ from manager.orchestrator.update import UpdateSupervisor
 from manager.orchestrator.versions import VersionReaper
 
 __all__ = [
+    "Bypasses",
     "ConstraintEnforcer",
     "GlobalOrchestrator",
+    "Mover",
     "Reaper",
     "Rebalancer",
     "ReplicatedOrchestrator",

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.model import Node, Resources, Task, TaskState, Team
+from manager.orchestrator.moves import moves_start_first
 from manager.queries.encryption import can_encrypt, uses_encrypted_network
 from manager.queries.nodes import is_usable
 from manager.queries.sidecars import main_task_of
@@ -18,6 +19,7 @@ from manager.queries.tasks import (
     service_for,
 )
 from manager.queries.teams import is_open_to
+from manager.queries.waits import runs_to_its_end
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
 
@@ -30,7 +32,7 @@ class ConstraintEnforcer:
 
     Tasks are set to REJECTED if their node no longer satisfies their constraints or reservations, or can no longer
     encrypt their networks. The restart policy determines whether they are replaced. Tasks on paused and drained nodes
-    are not checked.
+    are not checked. Unmet constraints let a job finish, and move a start-first task without a gap.
     """
 
     def __init__(self) -> None:
@@ -63,8 +65,10 @@ class ConstraintEnforcer:
         for task in in_order(tasks):
             if task.status.state < TaskState.ASSIGNED:
                 continue
-            if not _is_allowed(tx, node, task) or not is_open_to(tx, task.service_name, node):
+            if not is_open_to(tx, task.service_name, node):
                 _reject(tx, task, UNMET_CONSTRAINTS, now)
+            elif not _is_allowed(tx, node, task):
+                _move(tx, task, now)
             elif not can_encrypt(node) and uses_encrypted_network(tx, task):
                 _reject(tx, task, LOST_ENCRYPTION, now)
             elif not free.reserve(task):
@@ -116,6 +120,17 @@ def _is_allowed(tx: Transaction, node: Node, task: Task) -> bool:
 def _reservations(task: Task) -> Resources:
     resources = task.spec.resources
     return resources.reservations if resources and resources.reservations else Resources()
+
+
+def _move(tx: Transaction, task: Task, now: int) -> None:
+    """Take a task from a node that does not meet its constraints, as gently as its service allows."""
+    current = tx.task(task.id) or task
+    if not is_live(current) or current.is_leaving or runs_to_its_end(tx, current):
+        return
+    if current.main is None and moves_start_first(tx, current):
+        tx.change(current, is_leaving=True)
+    elif not main_task_of(tx, current).is_leaving:
+        _reject(tx, current, UNMET_CONSTRAINTS, now)
 
 
 def _reject(tx: Transaction, task: Task, reason: str, now: int) -> None:

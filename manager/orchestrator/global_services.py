@@ -21,6 +21,7 @@ from manager.queries.tasks import (
     suits_group,
     want,
 )
+from manager.queries.waits import must_give_up_node
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
 
@@ -129,7 +130,11 @@ class GlobalOrchestrator:
         # Check ended tasks again, because the restart delay of the previous spec may no longer apply.
         self._tasks.extend(task.id for task in wanted if is_dead(task))
         live = [task for task in wanted if is_live(task)]
-        if must_leave(node) or not suits_group(tx, node, service) or self._lacks_paths(tx, service, node, live):
+        if must_leave(node):
+            for task in live:
+                if must_give_up_node(tx, task):
+                    want(tx, task, TaskState.SHUTDOWN)
+        elif not suits_group(tx, node, service) or self._lacks_paths(tx, service, node, live):
             for task in live:
                 want(tx, task, TaskState.SHUTDOWN)
         elif not any(is_dirty(tx, task, service) for task in live):

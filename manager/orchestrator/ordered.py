@@ -9,8 +9,8 @@ from dataclasses import replace
 
 from core.ids import IdSource
 from core.model import Service, ServiceMode, ServiceSpec, Task, TaskState, TaskStatus
-from manager.orchestrator.restart import may_still_run
 from manager.queries.tasks import is_dirty, is_live, is_wanted, new_task
+from manager.queries.waits import may_still_run
 from manager.state.store import Transaction, View
 
 ORDERED = "pyswarm.ordered"

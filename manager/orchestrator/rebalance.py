@@ -19,7 +19,7 @@ from manager.queries.bindings import group_bindings
 from manager.queries.data import unbound_data
 from manager.queries.nodes import node_changed
 from manager.queries.sidecars import main_task_of, members_of, sidecars_run, tasks_beside
-from manager.queries.tasks import ended_by_itself, in_order, is_live, new_task, want
+from manager.queries.tasks import ended_by_itself, holds_slot, in_order, new_task, want
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.state.worklist import Timers, Worklist
 
@@ -44,7 +44,7 @@ class _Run:
         self._loads.update_slot(tx, service.id, slot)
         self.moves.pop(slot, None)
         self.unsettled.discard(slot)
-        live = in_order(task for task in tx.tasks_of_slot(service.id, slot) if is_live(task) and not task.is_canary)
+        live = in_order(task for task in tx.tasks_of_slot(service.id, slot) if holds_slot(task) and not task.is_canary)
         if not live:
             self.layout.remove(slot)
         elif len(live) > 1:

@@ -8,9 +8,10 @@ from itertools import chain, count, islice
 
 from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
+from manager.orchestrator.moves import move_if_needed
 from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
-from manager.orchestrator.restart import is_filled, replace_task, restart
-from manager.queries.bindings import can_bind, has_slot_volumes, must_be_replaced, own_slots
+from manager.orchestrator.restart import is_filled, restart
+from manager.queries.bindings import can_bind, has_slot_volumes, own_slots
 from manager.queries.clients import is_switching
 from manager.queries.nodes import must_leave, node_changed
 from manager.queries.sidecars import is_sidecar, members_of
@@ -122,8 +123,8 @@ class ReplicatedOrchestrator:
                 self._timers.set(task.id, time)
         elif waits_for_slot(task):
             advance(tx, service, task, self._ids, now)
-        elif must_be_replaced(tx, task):
-            replace_task(tx, service, task, self._ids, now)
+        elif task.node_id:
+            move_if_needed(tx, task, self._ids, now)
 
     def _make_plan(self, tx: Transaction, service_id: str, now: int) -> int:
         """Plan which slots to create or remove. Return the number of existing slots."""

@@ -9,16 +9,15 @@ from itertools import pairwise
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task, TaskState
+from core.model import RestartCondition, RestartPolicy, Service, Task, TaskState
 from core.settings.defaults import RESTART_DELAY, grace_period
-from manager.queries.bindings import must_be_replaced
-from manager.queries.sidecars import main_task_of
+from manager.queries.nodes import is_lost
 from manager.queries.tasks import (
     ended_by_itself,
+    holds_slot,
     in_order,
     is_dead,
     is_dirty,
-    is_live,
     is_wanted,
     neighbours,
     newest,
@@ -26,6 +25,7 @@ from manager.queries.tasks import (
     successor,
     want,
 )
+from manager.queries.waits import is_migration, may_still_run, runs_to_its_end
 from manager.state.store import PENDING, Transaction, View
 
 STOP_MARGIN = 10 * SECOND
@@ -90,21 +90,23 @@ def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: i
 def replace_task(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> None:
     """Stop `task`, and replace it if the policy allows and the slot has no other live task.
 
-    The policy does not apply to a task with an outdated spec.
+    The policy does not apply to a task with an outdated spec. A migration whose end is unknown is not repeated.
     """
+    if _is_unfinished_migration(tx, service, task) and (stored := tx.service(service.id)) is not None:
+        service = tx.change(stored, halted=True)
     service = service_for(service, task)
     allowed = not service.halted and (is_dirty(tx, task, service) or may_replace(tx, service, task, now))
     want(tx, task, TaskState.SHUTDOWN)
-    if allowed and not any(is_live(other) for other in neighbours(tx, task)):
+    if allowed and not any(map(holds_slot, neighbours(tx, task))):
         tx.create(successor(service, task, ids, now))
 
 
-def move_if_needed(tx: Transaction, task: Task, ids: IdSource, now: int) -> None:
-    """Replace a live task that must leave its node. For a sidecar, check and replace the whole group."""
-    task = main_task_of(tx, task)
-    service = tx.service(task.service_id)
-    if service is not None and task.main is None and is_live(task) and must_be_replaced(tx, task):
-        replace_task(tx, service, task, ids, now)
+def _is_unfinished_migration(view: View, service: Service, task: Task) -> bool:
+    """Return whether the task is a migration that has lost its node, so that its end is unknown."""
+    has_result = is_dead(task) and task.status.state is not TaskState.ORPHANED
+    if has_result or not is_lost(view.node(task.node_id)) or is_dirty(view, task, service):
+        return False
+    return runs_to_its_end(view, task) and is_migration(view, service)
 
 
 def is_filled(view: View, service: Service, tasks: Sequence[Task], now: int) -> bool:
@@ -148,13 +150,6 @@ def _restarts(view: View, task: Task, now: int) -> list[int]:
         and before.spec == after.spec
         and before.job_iteration == after.job_iteration
     ]
-
-
-def may_still_run(view: View, task: Task) -> bool:
-    if is_dead(task) or task.status.state < TaskState.ASSIGNED:
-        return False
-    node = view.node(task.node_id)
-    return node is not None and node.status.state is not NodeState.DOWN
 
 
 def stop_limit(task: Task) -> int:

@@ -11,7 +11,6 @@ from itertools import chain
 from core.clock import SECOND
 from core.model import (
     Availability,
-    DependencyCondition,
     Node,
     NodeState,
     Service,
@@ -23,13 +22,24 @@ from core.model import (
 )
 from core.units import format_duration
 from manager.orchestrator.ordered import waits_for_slot
-from manager.orchestrator.restart import delay_of, may_replace, may_still_run
+from manager.orchestrator.restart import delay_of, may_replace
 from manager.orchestrator.slot_states import Phase, SlotState, SlotTable, Trait
 from manager.orchestrator.update_status import early_end, state_of
 from manager.queries.bindings import bindings_of
 from manager.queries.nodes import is_usable, must_leave
 from manager.queries.sidecars import sidecars_run, tasks_beside
-from manager.queries.tasks import ended_by_itself, is_dirty, is_live, is_wanted, newest, run_time, want, was_placed
+from manager.queries.tasks import (
+    ended_by_itself,
+    holds_slot,
+    is_dirty,
+    is_live,
+    is_wanted,
+    newest,
+    run_time,
+    want,
+    was_placed,
+)
+from manager.queries.waits import is_awaited_to_complete, may_still_run
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import Slot, Transaction
 
@@ -118,7 +128,7 @@ class Rollout:
         is_bound = bool(bindings_of(tx, service, anywhere.slot))  # then it cannot run in the place of another task
         seen = set()
         for slot in chain(self.slots.having(Trait.UNSETTLED), self.dirty):
-            for old in filter(is_live, tx.tasks_of_slot(service.id, slot)):
+            for old in filter(holds_slot, tx.tasks_of_slot(service.id, slot)):
                 if not was_placed(old):
                     return slot
                 if old.node_id not in seen and not is_bound:
@@ -147,7 +157,7 @@ class Rollout:
         tasks = tx.tasks_of_slot(service.id, slot)
         if tasks and waits_for_slot(tasks[-1]):
             return  # manager.orchestrator.ordered keeps the task up to date
-        live = [task for task in tasks if is_live(task)]
+        live = [task for task in tasks if holds_slot(task)]
         former = newest(task for task in tasks if task.spec_version != self.version)
         check = _Check(tx, service, config, now, slot, tasks, live, former)
         self._record_former_placement(check)
@@ -409,9 +419,7 @@ def _has_completed_as_meant(tx: Transaction, service: Service, task: Task, slot:
     earlier = newest(other for other in slot if other.spec_version != task.spec_version)
     if earlier is not None and earlier.status.state is TaskState.COMPLETE:
         return True
-    awaited = (service.spec.name.lower(), DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY)
-    dependencies = (item for other in tx.services() for item in other.spec.depends_on)
-    return any((item.service.lower(), item.condition) == awaited for item in dependencies)
+    return is_awaited_to_complete(tx, service)
 
 
 def has_succeeded_after_pause(tx: Transaction, service_id: str, now: int) -> bool:

@@ -3,9 +3,10 @@
 from collections.abc import Sequence
 
 from core.model import Node, NodeState, Task, TaskState
-from manager.orchestrator.restart import may_still_run, start_time
+from manager.orchestrator.restart import start_time
 from manager.queries.sidecars import main_task_of, tasks_beside
-from manager.queries.tasks import is_dead, is_live, is_wanted, neighbours, target_state_of
+from manager.queries.tasks import holds_slot, is_live, neighbours, target_state_of
+from manager.queries.waits import may_still_run
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
 
@@ -38,7 +39,7 @@ class Starter:
     def _observe(self, event: Event, tx: Transaction) -> None:
         item = event.object
         if isinstance(item, Task):
-            if event.kind is EventKind.DELETE or is_dead(item) or not is_wanted(item):
+            if event.kind is EventKind.DELETE or not holds_slot(item):
                 self._timers.clear(item.id)
                 self._check_successors(item, tx)
             elif _is_held(item):
@@ -68,10 +69,12 @@ class Starter:
 
 def _has_predecessor(tx: Transaction, task: Task) -> bool:
     """Return whether another task of the slot should still run, or may still write to a bound volume."""
-    return any(
-        other.desired_state > TaskState.READY if is_live(other) else _may_write(tx, other)
-        for other in neighbours(tx, task)
-    )
+    for other in neighbours(tx, task):
+        if holds_slot(other) and other.desired_state > TaskState.READY:
+            return True
+        if not is_live(other) and _may_write(tx, other):
+            return True
+    return False
 
 
 def _may_write(tx: Transaction, task: Task) -> bool:
@@ -82,4 +85,4 @@ def _may_write(tx: Transaction, task: Task) -> bool:
 
 def _is_held(task: Task) -> bool:
     """manager.workloads.sidecars starts the sidecars."""
-    return task.desired_state is TaskState.READY and not is_dead(task) and task.main is None
+    return task.desired_state is TaskState.READY and holds_slot(task) and task.main is None

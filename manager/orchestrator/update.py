@@ -39,6 +39,7 @@ from manager.queries.nodes import is_usable, node_changed
 from manager.queries.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
 from manager.queries.tasks import (
     changes_readiness_check,
+    holds_slot,
     in_order,
     is_dirty,
     is_live,
@@ -223,7 +224,7 @@ class UpdateSupervisor:
     def _replace(
         self, tx: Transaction, service: Service, tasks: Sequence[Task], config: UpdateConfig, now: int
     ) -> None:
-        old = in_order(task for task in tasks if is_live(task))
+        old = in_order(filter(holds_slot, tasks))
         # With start-first, one old task is kept until the new task runs. An old task with desired state READY has
         # not been started, so it is not kept. Neither is one that waits for the service's dependencies.
         kept = next((task for task in old if task.status.state is TaskState.RUNNING), old[0])

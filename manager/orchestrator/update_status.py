@@ -84,6 +84,11 @@ def config_of(view: View, service: Service) -> UpdateConfig:
     return config
 
 
+def starts_first(view: View, service: Service) -> bool:
+    """Return whether an update starts the service's new tasks beside the old ones."""
+    return config_of(view, replace(service, update_status=None)).order is UpdateOrder.START_FIRST
+
+
 def _releases_with_overlap(view: View, service: Service) -> bool:
     return service.release is not None and settings_of(service.spec).updates.switch and listens(view, service)
 

@@ -22,10 +22,10 @@ from core.settings import ready
 from core.settings.one_offs import ONE_OFF
 from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
 from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
-from manager.queries.nodes import must_leave
 from manager.queries.paths import is_only_place
 from manager.queries.sidecars import main_of, members_of, tasks_beside
 from manager.queries.tasks import is_live, is_wanted, replicas_of
+from manager.queries.waits import must_give_up_node
 from manager.state.store import View
 from manager.state.store.kinds import TEMPLATED
 from manager.state.store.level import level_of
@@ -261,19 +261,22 @@ def must_be_replaced(view: View, task: Task) -> bool:
     A task stays on a node that is down if no other node may take it: the task may still run there. It stays on a
     drained node until its volumes have moved. The volumes and paths of its sidecars count too.
     """
+    return bool(task.node_id) and must_give_up_node(view, task) and not stays_with_data(view, task)
+
+
+def stays_with_data(view: View, task: Task) -> bool:
+    """Return whether the volumes or paths of a live task keep it on its node, which is down or drained."""
     node = view.node(task.node_id)
-    if not task.node_id or not must_leave(node):
-        return False
     if node is None or not is_live(task):
-        return True
-    group = [task, *filter(is_wanted, tasks_beside(view, task))]
-    if node.spec.availability is not Availability.DRAIN and any(is_only_place(view, member) for member in group):
         return False
+    is_drained = node.spec.availability is Availability.DRAIN
+    group = [task, *filter(is_wanted, tasks_beside(view, task))]
+    if not is_drained and any(is_only_place(view, member) for member in group):
+        return True
     claims = [claim for member in group for claim in member.volumes]
     if not claims:
-        return True
+        return False
     volumes = [volume for claim in claims if (volume := view.get(Volume, claim.volume_id)) is not None]
-    if node.spec.availability is Availability.DRAIN and not any(leaves_with_drain(view, each) for each in volumes):
-        return True
-    is_down = node.status.state is NodeState.DOWN
-    return is_down and not any(policy_of(view, volume.labels).waits for volume in volumes)
+    if is_drained and not any(leaves_with_drain(view, each) for each in volumes):
+        return False
+    return node.status.state is not NodeState.DOWN or any(policy_of(view, volume.labels).waits for volume in volumes)

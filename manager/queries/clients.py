@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 from itertools import islice
 
-from core.model import Release, Service, StoreObject, Task, TaskState
+from core.model import Node, NodeState, Release, Service, StoreObject, Task, TaskState
 from core.settings.labels import STACK
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.queries.releases import newest_release
 from manager.queries.sidecars import may_serve, with_main_tasks
-from manager.queries.tasks import is_live, is_running, neighbours
+from manager.queries.tasks import is_live, is_running, is_wanted, neighbours
 from manager.state.store import Event, EventKind, View
 
 _MAX_READ = 100
@@ -34,6 +34,26 @@ def is_shown_as_canary(task: Task) -> bool:
 def has_active_version(service: Service | None, task: Task) -> bool:
     """Return whether the task has the version to which the service's name and published ports lead."""
     return task.is_canary == (service is not None and is_switched(service))
+
+
+def is_up(task: Task, node: Node | None) -> bool:
+    """Return whether the task runs, and may be reached. On a node that is down, a service's last tasks may.
+
+    An agent removes the address from the status of an unhealthy task.
+    """
+    container = task.status.container
+    if node is None or container is None or not container.address:
+        return False
+    if task.status.state is not TaskState.RUNNING or not is_wanted(task):
+        return False
+    if node.status.state is not NodeState.DOWN:
+        return True
+    return node.status.down_since > 0 and not task.is_bypassed
+
+
+def is_healthy(view: View, task: Task) -> bool:
+    """Return whether the task can serve, and its node is not down."""
+    return is_up(task, view.node(task.node_id)) and is_running(view, task) and may_serve(view, task)
 
 
 def may_get_clients(view: View, task: Task) -> bool:
@@ -96,10 +116,11 @@ def with_affected_tasks(view: View, events: Sequence[Event]) -> Sequence[Event]:
 
 
 def listens(view: View, service: Service) -> bool:
-    """Return whether a running task of the service has reported an open TCP port."""
+    """Return whether a running task of the service has reported an open TCP port. Its node may be down."""
     for task in islice(view.tasks_of_service(service.id), _MAX_READ):
         readiness = task.status.readiness
-        if readiness is not None and readiness.open_ports and is_running(view, task):
+        runs = is_running(view, task) or (is_live(task) and task.status.state is TaskState.RUNNING)
+        if readiness is not None and readiness.open_ports and runs:
             return True
     return False
 

@@ -1,6 +1,7 @@
 """The names of nodes, and whether nodes can run tasks."""
 
-from core.model import Availability, Node, NodeState
+from core.model import Availability, Node, NodeState, Silence
+from core.timing import LONGEST_NODE_WAIT, NODE_GRACE_PERIOD
 from manager.state.store import Event, EventKind, View
 
 
@@ -23,6 +24,24 @@ def must_leave(node: Node | None) -> bool:
     return node is None or node.status.state is NodeState.DOWN or node.spec.availability is Availability.DRAIN
 
 
+def is_silent(node: Node | None) -> bool:
+    """Return whether the node is down for less than the grace period, so that its containers may well run."""
+    return node is not None and node.status.silence is Silence.SHORT
+
+
+def is_lost(node: Node | None) -> bool:
+    """Return whether the node was removed, or has been down for longer than the grace period."""
+    return node is None or (node.status.state is NodeState.DOWN and not is_silent(node))
+
+
+def end_of_silence(view: View, node: Node, silence: Silence) -> int:
+    """Return the time (ns) at which this kind of wait for a node that is down ends."""
+    if silence is Silence.LONG:
+        return node.status.down_since + LONGEST_NODE_WAIT
+    period = view.cluster.spec.node_grace_period if view.cluster is not None else None
+    return node.status.down_since + (NODE_GRACE_PERIOD if period is None else period)
+
+
 def is_usable(node: Node | None) -> bool:
     """Return whether the node accepts new tasks."""
     return node is not None and node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
@@ -38,6 +57,7 @@ def node_changed(event: Event) -> bool:
         or not isinstance(old, Node)
         or (node.spec, node.role, node.description) != (old.spec, old.role, old.description)
         or (node.status.state, node.status.addr) != (old.status.state, old.status.addr)
+        or node.status.silence is not old.status.silence
     )
 
 

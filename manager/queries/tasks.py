@@ -53,6 +53,11 @@ def is_live(task: Task) -> bool:
     return is_wanted(task) and not is_dead(task)
 
 
+def holds_slot(task: Task) -> bool:
+    """Return whether the task is live, and does not only run on until its replacement does."""
+    return is_live(task) and not task.is_leaving
+
+
 def is_running(view: View, task: Task) -> bool:
     """Return whether the task runs. A task on a node that is down keeps its last state, but does not count."""
     if task.status.state is not TaskState.RUNNING:

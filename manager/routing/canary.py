@@ -99,7 +99,8 @@ class CanarySupervisor:
         if service is None or service.canary is None:
             self._observed.pop(service_id, None)
             return
-        canaries = [task for task in tx.tasks_of_service(service_id) if task.is_canary and is_wanted(task)]
+        wanted = filter(is_wanted, tx.tasks_of_service(service_id))
+        canaries = [task for task in wanted if task.is_canary and not task.is_leaving]
         seen = self._observe(service_id, service.canary, canaries, now)
         settings = settings_of(service.spec).canary
         self._timers.set(service_id, now + _PERIOD)

@@ -13,11 +13,10 @@ from core.model import CanaryStatus, Service, ServiceSpec, Task, TaskState, Upda
 from core.settings.routes import PREFIX
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import config_of, roll_back
-from manager.queries.clients import is_switching
+from manager.queries.clients import is_healthy, is_switching
 from manager.queries.releases import has_same_settings
 from manager.queries.route_owners import route_conflict
 from manager.queries.tasks import is_live, is_running, is_wanted, new_task, replaces_tasks, want
-from manager.routing.servers import is_healthy
 from manager.state.store import Transaction, View
 
 

@@ -5,12 +5,13 @@ from dataclasses import replace
 from weakref import WeakKeyDictionary
 
 from core.codec import decode
-from core.model import Node, NodeState, Task
+from core.model import Node, Task
 from core.model.router_messages import RouteError, RouterAck, RouterTraffic
 from core.settings.routes import is_router
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.dispatcher.nodes import DIGEST, MAX_TEXT
 from manager.queries.ingress_network import route_address
+from manager.queries.nodes import is_lost
 from manager.queries.tasks import is_dead, is_running, is_wanted
 from manager.routing.router_state import NodeRouter, RouterTable
 from manager.state.store import Commit, EventKind
@@ -118,8 +119,8 @@ class RouterFeed(Feed):
         return any(is_wanted(task) and is_running(self._store, task) for task in tasks)
 
     def _is_up(self, node_id: str) -> bool:
-        node = self._store.node(node_id)
-        return node is not None and node.status.state is not NodeState.DOWN
+        """Return true for a silent node too, because its router may still send requests."""
+        return not is_lost(self._store.node(node_id))
 
     def _drain(self, task_ids: Iterable[str]) -> None:
         for task_id in task_ids:

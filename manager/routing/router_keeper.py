@@ -32,7 +32,7 @@ from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, is_router
 from core.settings.service import settings_of
 from manager.images.holders import copies_of
 from manager.orchestrator.update_status import is_under_way
-from manager.queries.nodes import is_usable, must_leave, node_changed
+from manager.queries.nodes import is_lost, is_usable, node_changed
 from manager.queries.tasks import example_task, is_live
 from manager.routing.image import build_of, default_image, failed_image, give_up_failed_image, lacks_image
 from manager.routing.ports import port_conflict, router_ports
@@ -195,14 +195,15 @@ def _image(view: View) -> str:
 def _suitable_nodes(view: View, service: Service) -> Iterator[Node]:
     """Yield the nodes that can take a task of the router, or keep theirs.
 
-    A node that has not yet connected to a new leader counts, so that a change of the leader stops no task.
+    A node that is silent or has not yet connected to a new leader counts, so that neither stops a task.
     """
     wanted = current_requirements(example_task(service), view)
     filters = [item for item in filters_for(wanted) if item is not READY]
     occupied = {task.node_id for task in view.tasks_of_service(service.id) if is_live(task)}
     for node in view.nodes():
-        is_available = not must_leave(node) and (node.spec.availability is Availability.ACTIVE or node.id in occupied)
-        if is_available and objection_of(NodeInfo(node), wanted, filters) is None:
+        keeps_task = node.spec.availability is Availability.PAUSE and node.id in occupied
+        is_available = node.spec.availability is Availability.ACTIVE or keeps_task
+        if is_available and not is_lost(node) and objection_of(NodeInfo(node), wanted, filters) is None:
             yield node
 
 

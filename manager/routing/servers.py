@@ -6,10 +6,10 @@ from core.model import PortConfig, Service, Task
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.settings.service import settings_of
-from manager.queries.clients import has_active_version, is_switching
+from manager.queries.clients import has_active_version, is_switching, is_up
 from manager.queries.ingress_network import route_address
 from manager.queries.sidecars import may_serve
-from manager.queries.tasks import is_dirty, is_running, is_wanted
+from manager.queries.tasks import is_dirty
 from manager.state.store import View
 
 
@@ -47,16 +47,11 @@ def server_of(view: View, task: Task, service: Service, routes: Sequence[Route])
     return found.servers.get(task.id)
 
 
-def is_healthy(view: View, task: Task) -> bool:
-    """Return whether the task can serve. An agent removes the address from the status of an unhealthy task."""
-    container = task.status.container
-    has_address = container is not None and container.address != ""
-    return has_address and is_wanted(task) and is_running(view, task) and may_serve(view, task)
-
-
 def _gets_requests(view: View, task: Task, service: Service) -> bool:
     """Return whether the routers know the task. In a switch, they know one version; with steps, both."""
-    return is_healthy(view, task) and (has_active_version(service, task) or not is_switching(service))
+    if not is_up(task, view.node(task.node_id)) or not may_serve(view, task):
+        return False
+    return has_active_version(service, task) or not is_switching(service)
 
 
 def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Mapping[str, int]:

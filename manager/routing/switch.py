@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain, count, islice
 
-from core.clock import SECOND
 from core.ids import IdSource
 from core.model import (
     CanaryStatus,
@@ -23,12 +22,13 @@ from core.model import (
 from core.settings.labels import STACK
 from core.settings.service import settings_of
 from core.settings.updates import MAX_SWITCHED
+from manager.orchestrator.moves import ROOM_WAIT
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import IN_PROGRESS, config_of, finish, is_unfinished
-from manager.queries.clients import is_switching
+from manager.queries.clients import is_healthy, is_switching
 from manager.queries.releases import active_release, is_past_watch
 from manager.queries.sidecars import is_sidecar, sidecars_of
-from manager.queries.tasks import is_live, is_running, is_wanted, replaces_tasks, replicas_of, want
+from manager.queries.tasks import is_live, is_wanted, replaces_tasks, replicas_of, want
 from manager.routing.canary_checks import obstacle, shared_change
 from manager.routing.canary_status import (
     continue_rolling,
@@ -38,11 +38,8 @@ from manager.routing.canary_status import (
     start_canaries,
     stop_canaries,
 )
-from manager.routing.servers import is_healthy
 from manager.state.store import Transaction, View
 
-_ROOM_WAIT = 5 * SECOND
-"""How long (ns) a new task may lack a node before the update continues in batches."""
 _ALL = 100
 """The share of the new tasks once they have the clients."""
 
@@ -107,13 +104,15 @@ def _may_switch(view: View, before: Service, service: Service) -> bool:
 
 def _runs_only(view: View, service: Service, spec: ServiceSpec) -> bool:
     """Return whether tasks of the service run, and all have `spec`. An earlier switch may have left its new tasks."""
-    running = [task for task in view.tasks_of_service(service.id) if is_live(task) and is_running(view, task)]
+    running = [
+        task for task in view.tasks_of_service(service.id) if is_live(task) and task.status.state is TaskState.RUNNING
+    ]
     return bool(running) and not any(replaces_tasks(task.spec, spec.task) for task in running)
 
 
 def _lacks_room(canaries: Sequence[Task], now: int) -> bool:
     unplaced = [task for task in canaries if task.status.state < TaskState.ASSIGNED and task.status.err]
-    return any(now >= (task.meta.created_at or now) + _ROOM_WAIT for task in unplaced)
+    return any(now >= (task.meta.created_at or now) + ROOM_WAIT for task in unplaced)
 
 
 def _keep_number(tx: Transaction, service: Service, canaries: Sequence[Task], ids: IdSource, now: int) -> None:
@@ -135,8 +134,8 @@ def _next_status(view: View, service: Service, stored: CanaryStatus, now: int) -
     While some are missing, the clients stay where they are, unless only the other version has a healthy task.
     """
     healthy = [task for task in view.tasks_of_service(service.id) if is_healthy(view, task)]
-    new = sum(task.is_canary for task in healthy)
-    old = len(healthy) - new
+    new = len({task.slot for task in healthy if task.is_canary})
+    old = len({task.slot for task in healthy if not task.is_canary})
     if new >= replicas_of(service):
         return replace(stored, share=_ALL, step_started_at=stored.step_started_at or now)
     incomplete = replace(stored, step_started_at=0)

@@ -10,9 +10,10 @@ from typing import Any
 
 from core.errors import DeadlineExceeded, PermissionDenied, Unavailable
 from core.ids import new_id
-from core.model import Node, NodeState
+from core.model import Node
 from core.transport.streams import Call, Stream
 from identity.access import Context, peer_identity
+from manager.queries.nodes import is_lost
 from manager.state.store import Commit, Store
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.streams_pb2_grpc import StreamsServicer
@@ -147,7 +148,7 @@ class Streams(StreamsServicer):
             node = self._store.node(node_id)
             if node is None:
                 self._abort(node_id, "the node was removed from the cluster")
-            elif node.status.state is NodeState.DOWN:
+            elif is_lost(node):
                 name = node.description.hostname if node.description is not None else node_id
                 self._abort(node_id, f"node {name} is down")
 

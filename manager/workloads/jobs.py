@@ -10,9 +10,9 @@ from heapq import heappop, heappush
 
 from core.ids import IdSource
 from core.model import Availability, HostPath, Node, NodeState, Service, ServiceMode, Task, TaskSpec, TaskState
-from manager.orchestrator.restart import is_filled, may_still_run, replace_task, restart
+from manager.orchestrator.restart import is_filled, replace_task, restart
 from manager.queries.bindings import must_be_replaced
-from manager.queries.nodes import must_leave, node_changed
+from manager.queries.nodes import node_changed
 from manager.queries.paths import changed_paths, users_of
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import (
@@ -27,6 +27,7 @@ from manager.queries.tasks import (
     want,
 )
 from manager.queries.teams import is_open_to
+from manager.queries.waits import may_still_run, must_give_up_node
 from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Timers, Worklist
 from manager.workloads.cron_runs import is_kept, with_result_of_tasks
@@ -184,7 +185,7 @@ class JobOrchestrator:
                 self._timers.set((service.id, slot_of(task)), time)
         elif is_global:
             spec = service.spec.task if service.cron is None else task.spec  # a deployment must not stop a cron run
-            if must_leave(node) or node is None or not _suits(tx, node, service, spec):
+            if node is None or must_give_up_node(tx, task) or not _suits(tx, node, service, spec):
                 want(tx, task, TaskState.SHUTDOWN)
         elif must_be_replaced(tx, task):
             replace_task(tx, service, task, self._ids, now)

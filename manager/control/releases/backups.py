@@ -29,6 +29,7 @@ from core.settings.releases import Action
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE, BACKUP_ON_MIGRATION, BackupMode, settings_of
 from manager.queries.bindings import present, tasks_using, users_of
 from manager.queries.mounts import Mounted, mounted_by
+from manager.queries.nodes import is_lost
 from manager.queries.releases import count_of, unpacked
 from manager.queries.tasks import is_live
 from manager.state.store import Transaction, View
@@ -149,10 +150,10 @@ def is_backing_up(view: View, release: Release) -> bool:
 
 
 def _is_briefly_unavailable(view: View, name: str) -> bool:
-    """Return whether the volume is being moved or restored, or its home has yet to connect to a new leader."""
+    """Return whether the volume is being moved or restored, or its home may connect again soon."""
     volume = view.named(Volume, name)
     home = view.node(volume.node_id) if volume is not None else None
-    if volume is None or home is None or home.status.state is NodeState.DOWN:
+    if volume is None or home is None or is_lost(home):
         return False
     return home.status.state is not NodeState.READY or transfers.is_busy(volume) or not volume.is_installed
 

@@ -4,13 +4,14 @@ from collections.abc import Sequence
 
 from core.clock import MILLISECOND, SECOND
 from core.ids import IdSource
-from core.model import Cluster, Release, Service, Task
+from core.model import Cluster, Node, Release, Service, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS
 from manager.control.releases.expiry import remove_expired
 from manager.control.releases.renames import end_handovers
 from manager.control.releases.steps import Leader, Routing, advance
 from manager.control.releases.watch import Watches
+from manager.queries.nodes import is_silent
 from manager.queries.releases import active_release, expiry_of, last_change, releases_of, restorable, services_of
 from manager.routing.canary import Traffic
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
@@ -44,10 +45,14 @@ class ReleaseSupervisor:
     def start(self, tx: Transaction, now: int) -> int | None:
         self._started_at = now
         self._due = {release.stack: now for release in tx.all(Release)}
+        if any(release.state in ACTIVE for release in tx.all(Release)):
+            self._watches.note_disturbance(now)  # the previous leader's node may be cut off
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
+            if isinstance(event.old, Node) and is_silent(event.old):
+                self._watches.note_disturbance(now)
             for stack in self._stacks_of(tx, event):
                 time = now if isinstance(event.object, Release) else self._earliest.get(stack, now)
                 self._due[stack] = min(time, self._due.get(stack, time))

@@ -54,19 +54,34 @@ class ErrorWatch:
     def __init__(self, before: ReleaseWatch, duration: int, follows_outage: bool, now: int) -> None:
         """`duration` is in nanoseconds."""
         self.ends_at = now + duration
+        self._duration = duration
         self._before = before
         self._was_failing = before.errors_before > _FAILING_SHARE * before.requests_before
         delay = _RECOVERY if follows_outage or self._was_failing else REPORT_DELAY
         self._counts_from = now + min(delay, duration // 2)
         self._totals: Mapping[str, RouteCounts] = {}
         self.counts = RouteCounts()
+        self._doubtful = RouteCounts()
+        """The requests whose errors a silent node may have caused."""
 
-    def observe(self, totals: Mapping[str, RouteCounts], now: int) -> None:
-        """Add the increase of `totals`, which has the sums of each service's requests by its id."""
+    def observe(self, totals: Mapping[str, RouteCounts], now: int, disturbed_at: int = 0) -> None:
+        """Add the increase of `totals`, which has the sums of each service's requests by its id.
+
+        `disturbed_at` is when (ns) a node was last silent. Errors from then never fail the release, but if they would,
+        they prolong the watch.
+        """
+        increase = RouteCounts()
         if now > self._counts_from:
             for service_id, total in totals.items():
-                self.counts += total - self._totals.get(service_id, total)
+                increase += total - self._totals.get(service_id, total)
         self._totals = totals
+        if disturbed_at and now < disturbed_at + _RECOVERY:
+            self._doubtful += increase
+        else:
+            self.counts += increase
+        if now >= self.ends_at and self._doubtful.server_errors and excess_of_errors(self._doubtful, self._before):
+            self.ends_at = now + self._duration
+            self._doubtful = RouteCounts()
 
     def excess(self, now: int) -> str:
         """Return why the counts fail the release; empty if they do not.

@@ -1,10 +1,10 @@
 """Services that run to completion, such as migrations."""
 
 from core.model import Service, Task, TaskState
-from manager.orchestrator.restart import may_still_run
 from manager.orchestrator.start_conditions import has_completed
 from manager.queries.releases import services_of
 from manager.queries.tasks import is_live, want
+from manager.queries.waits import may_still_run
 from manager.state.store import Transaction, View
 
 

@@ -14,10 +14,10 @@ from manager.control.releases.one_shots import busy_one_shots
 from manager.control.releases.service_progress import ServiceJudge, Verdict
 from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
-from manager.orchestrator.restart import may_still_run, stop_limit
+from manager.orchestrator.restart import stop_limit
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import config_of
-from manager.queries.clients import drain_timeout_of, is_switching, listens
+from manager.queries.clients import drain_timeout_of, is_healthy, is_switching, listens
 from manager.queries.finding import ADVISORIES, OF_HOSTS
 from manager.queries.handover import rivals_of
 from manager.queries.releases import (
@@ -32,7 +32,7 @@ from manager.queries.releases import (
     unpacked,
 )
 from manager.queries.tasks import is_wanted
-from manager.routing.servers import is_healthy
+from manager.queries.waits import may_still_run
 from manager.state.store import PENDING, View
 
 READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)

@@ -30,6 +30,7 @@ from manager.queries.clients import is_switched, is_switching, listens
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import host_of, is_dead, is_dirty, label_of, newest
+from manager.queries.waits import lost_migration, unknown_end
 from manager.routing.switch import watch_end
 from manager.state.store import PENDING, View
 
@@ -136,6 +137,9 @@ class ServiceJudge:
         return has_completed(self._view, service) or 0 in (count_of(service.spec), service.spec.completions)
 
     def _cause_of_failure(self) -> ReleaseCause | None:
+        if self._release.state == State.RUNNING and (lost := lost_migration(self._view, self._service)):
+            message = f"{unknown_end(self._view, lost)}; check what it has done, and deploy again to repeat it"
+            return ReleaseCause(Cause.ONE_SHOT_FAILED, message, self._member.name)
         if self._is_rolled_back() or self._has_failed_tasks():
             return self._failure()
         if not self._is_first:  # in a new stack, the database may still start

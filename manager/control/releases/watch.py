@@ -11,6 +11,7 @@ from manager.control.releases.error_watch import ErrorWatch, with_counts_before
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.progress import READY
 from manager.control.releases.service_progress import Verdict
+from manager.queries.nodes import is_silent
 from manager.queries.releases import changed_services, is_first, services_of
 from manager.routing.canary import Traffic
 from manager.state.store import Transaction, View
@@ -23,6 +24,11 @@ class Watches:
         self._traffic = traffic
         self._errors: dict[str, tuple[str, ErrorWatch]] = {}
         """Maps stacks to the id of their release, and the counts of its watch."""
+        self._disturbed_at = 0
+
+    def note_disturbance(self, now: int) -> None:
+        """Record that a node has been silent until now, or may have been."""
+        self._disturbed_at = now
 
     def forget(self, stack: str) -> None:
         self._errors.pop(stack, None)
@@ -48,7 +54,9 @@ class Watches:
             duration = max((verdict.watch_time for verdict in verdicts.values()), default=0)
             errors = ErrorWatch(release.watch, duration, any(verdict.was_down for verdict in verdicts.values()), now)
             self._errors[release.stack] = release.id, errors
-        errors.observe(self._totals(view, release), now)
+        if any(map(is_silent, view.nodes())):
+            self.note_disturbance(now)
+        errors.observe(self._totals(view, release), now, self._disturbed_at)
         if message := errors.excess(now):
             return _cause_of_errors(release, message)
         return None

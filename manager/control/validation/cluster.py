@@ -7,6 +7,7 @@ from core.model import ClusterSpec, NodeSpec
 from core.settings import log_limit
 from core.settings.releases import KEPT_RECORDS, SAFE, SWARM
 from core.settings.volumes import SHORTEST_INTERVAL, Policy, parse_backup
+from core.timing import LONGEST_NODE_WAIT
 from manager.control.validation.checks import check_count, check_duration, check_size
 
 MIN_HEARTBEAT = 100 * MILLISECOND
@@ -21,6 +22,8 @@ def validate_cluster_spec(spec: ClusterSpec) -> None:
     check_duration("the heartbeat period", spec.heartbeat_period, MIN_HEARTBEAT)
     if spec.heartbeat_period > MAX_HEARTBEAT:
         raise InvalidArgument("the heartbeat period must be at most 1h0m0s, so that lost nodes are detected")
+    if not 0 <= (spec.node_grace_period or 0) <= LONGEST_NODE_WAIT:
+        raise InvalidArgument("the grace period of nodes must be from 0s to 5m0s: write it like 30s")
     check_duration("the node certificates' expiry", spec.node_cert_expiry, MIN_CERT_EXPIRY)
     if spec.snapshot_interval < 1:
         raise InvalidArgument("the snapshot interval must be at least 1 log entry")

@@ -17,7 +17,7 @@ from core.model import (
     VolumeClaim,
     VolumeJobKind,
 )
-from manager.orchestrator.restart import move_if_needed
+from manager.orchestrator.moves import move_if_needed
 from manager.queries.bindings import (
     Binding,
     bindings_of,
@@ -34,7 +34,7 @@ from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of, node_changed
 from manager.queries.releases import pending_backups, services_of
 from manager.queries.sidecars import main_task_of
-from manager.queries.tasks import is_live, neighbours, spec_changed, successor, want
+from manager.queries.tasks import holds_slot, is_live, neighbours, spec_changed, successor, want
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist
@@ -234,7 +234,12 @@ class VolumeKeeper:
         task = main_task_of(tx, task)
         want(tx, task, TaskState.SHUTDOWN)
         service = tx.service(task.service_id)
-        if service is not None and task.main is None and is_live(task) and not any(map(is_live, neighbours(tx, task))):
+        if (
+            service is not None
+            and task.main is None
+            and is_live(task)
+            and not any(map(holds_slot, neighbours(tx, task)))
+        ):
             tx.create(successor(service, task, self._ids, now))
 
 

@@ -23,7 +23,7 @@ from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from core.units import parse_duration
 from manager.queries.bindings import claimants
-from manager.queries.nodes import hostname_of, is_usable, must_leave, name_of_node
+from manager.queries.nodes import hostname_of, is_lost, is_usable, must_leave, name_of_node
 from manager.queries.tasks import is_live
 from manager.queries.teams import is_open_to
 from manager.state.store import Transaction, View, lookup
@@ -286,7 +286,7 @@ def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobSt
     home = view.node(volume.node_id)
     if status.is_done:
         return finished(runs, status, now)
-    if home is None or home.status.state is NodeState.DOWN:
+    if is_lost(home):
         return finished(runs, VolumeJobStatus(error=f"{volume.hostname} {advice.obstacle_of(view, volume)}"), now)
     return replace(runs, run_id="") if is_busy(volume) else runs
 

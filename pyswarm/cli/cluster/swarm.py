@@ -13,7 +13,7 @@ from click.core import ParameterSource
 
 from core.errors import PyswarmError
 from core.executors import executor_of
-from core.levels import LEVEL_0_3, LEVEL_0_4
+from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.settings import releases
@@ -79,6 +79,13 @@ _SETTINGS = (
         "Dispatcher",
         "HeartbeatPeriod",
         "Time between node heartbeats (default 1s).",
+    ),
+    (
+        "node_grace_period",
+        POSITIVE_DURATION,
+        "",
+        "NodeGracePeriod",
+        "Time for which a task that must not run twice waits for its node when that is down (maximum 5m, default 20s).",
     ),
     (
         "cert_expiry",
@@ -171,6 +178,8 @@ def _with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagV
     for name in ("log_limit", "backup", "backup_check"):
         if given[name] is not None:
             client.require_level(LEVEL_0_4, f"--{name.replace('_', '-')}")
+    if given["node_grace_period"] is not None:
+        client.require_level(LEVEL_0_5, "--node-grace-period")
     for name, _, section, field, _ in _SETTINGS:
         if given[name] is not None:
             put_at(spec, [section, field] if section else [field], given[name])

@@ -25,7 +25,9 @@ from pyswarm.common import api
 @click.argument("services", metavar="[SERVICE...]", nargs=-1, shell_complete=complete_services)
 @click.option("-a", "--all", "everything", is_flag=True, help="Rebalance all replicated services.")
 @click.option("--max-unavailable", type=COUNT, default=1, show_default=True, help="Number of tasks to move at a time.")
-@click.option("--start-first", is_flag=True, help="Start the new task before stopping the old one.")
+@click.option(
+    "--start-first", is_flag=True, help="Start the new task before stopping the old one, even if updates do not."
+)
 @detach_option
 @quiet_progress_option
 @click.pass_obj

@@ -50,6 +50,7 @@ class ClusterSpec(TypedDict, total=False):
     LogLimit: int
     Backup: str
     BackupCheck: int
+    NodeGracePeriod: int
 
 
 class Cluster(Meta):

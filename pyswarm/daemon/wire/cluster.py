@@ -53,6 +53,7 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         log_limit=fields.maybe_integer("LogLimit"),
         backup=fields.text("Backup"),
         backup_check=fields.maybe_integer("BackupCheck"),
+        node_grace_period=fields.maybe_integer("NodeGracePeriod"),
         **_read_orchestration(fields.child("Orchestration")),
         **_read_raft(fields.child("Raft")),
     )
@@ -129,7 +130,7 @@ def show_cluster_spec(spec: ClusterSpec) -> api.ClusterSpec:
         **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
         **omit_zero(EncryptNetworks=spec.encrypt_networks),
         **omit_zero(ReleasePolicy=spec.release_policy, ReleaseHistory=spec.release_history, Backup=spec.backup),
-        **omit_none(LogLimit=spec.log_limit, BackupCheck=spec.backup_check),
+        **omit_none(LogLimit=spec.log_limit, BackupCheck=spec.backup_check, NodeGracePeriod=spec.node_grace_period),
     }
 
 

@@ -107,7 +107,7 @@ class World:
         self.agents[made.id].connect()
 
     def register(self, agent: SimAgent) -> None:
-        self.cluster.write(lambda tx: register(tx, agent.id, agent.description, "192.0.2.1"))
+        self.cluster.write(lambda tx: register(tx, agent.id, agent.description, "192.0.2.1", now=self.now))
         self.sessions[agent.id] = agent
 
     def disconnect(self, agent: SimAgent) -> None:
@@ -165,7 +165,7 @@ class World:
             self._set_state(agent.id, NodeState.DOWN)
 
     def _set_state(self, node_id: str, state: NodeState) -> None:
-        self.cluster.write(lambda tx: set_state(tx, node_id, state, "", lambda _: True))
+        self.cluster.write(lambda tx: set_state(tx, node_id, state, "", lambda _: True, self.now))
 
     def _store_changed(self, commit: Commit) -> None:
         for event in commit.events:

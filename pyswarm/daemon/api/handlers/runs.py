@@ -82,6 +82,8 @@ class _Session:
         self._reader, self._writer = connection
         self._input = asyncio.Queue[bytes](INPUT_WINDOW)
         self._task_id = ""
+        self._loss = ""
+        """Why the command's input and output were cut off while it ran; empty if they were not."""
 
     def tell(self, **fields: Unpack[api.RunMessage]) -> None:
         if not self._writer.is_closing():
@@ -108,7 +110,11 @@ class _Session:
             async with self._node.streams().open(task.node_id, StreamRequest(engine_call=call)) as stream:
                 task = await self._attend(stream)
         code = task.status.container.exit_code if task.status.container is not None else 0
-        if task.status.state is TaskState.COMPLETE or task.status.err == str(ExitError(code)):
+        has_exited = task.status.state is TaskState.COMPLETE or task.status.err == str(ExitError(code))
+        if has_exited and self._loss:  # a dump or an import may be incomplete, so this is never a success
+            error = f"the command has ended with exit code {code}, but its input or output is incomplete: {self._loss}"
+            return {"Error": error, **({"ExitCode": code} if code else {})}
+        if has_exited:
             return {"ExitCode": code}
         return {"Error": task.status.err or task.status.message, **({"ExitCode": code} if code else {})}
 
@@ -142,7 +148,9 @@ class _Session:
                 raise Unavailable("this node is no longer a manager")
             task = next((task for task in view.tasks_of_service(self._job.id) if self._task_id in ("", task.id)), None)
             if self._task_id and (task is None or not (is_wanted(task) or ended_by_itself(task))):
-                raise FailedPrecondition(f"{self._job.spec.name} was removed, or had to leave its node")
+                raise FailedPrecondition(
+                    f"{self._job.spec.name} was removed or has lost its node: its result is unknown"
+                )
             if task is not None:
                 self._task_id = task.id
                 if task.status.state >= state:
@@ -152,9 +160,16 @@ class _Session:
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _send_output(self, stream: Stream) -> None:
-        async for frame in output_frames(stream.data(), self._job.spec.task.container.tty):
-            self._writer.write(framed(*frame))
-            await self._writer.drain()
+        """Forward the output. If the stream breaks, return without an error, so that the command can finish."""
+        try:
+            async for frame in output_frames(stream.data(), self._job.spec.task.container.tty):
+                self._writer.write(framed(*frame))
+                await self._writer.drain()
+        except Unavailable as error:
+            if self._job.spec.task.container.tty:  # a shell would never end
+                raise
+            self._loss = error.message
+            self.tell(Waiting=f"{error.message}. The command may still run; Ctrl-C stops it")
 
     async def _read_input(self) -> None:
         """Queue the client's input, and return when the client disconnects.

@@ -235,6 +235,8 @@ class _Past:
             yield from _end(new)
         elif is_wanted(old) and not is_wanted(new) and before.state <= TaskState.RUNNING and self._service is not None:
             yield Step(STOPPED, self._stop_reason(self._service, new))
+        elif new.is_leaving != old.is_leaving:
+            yield Step("leaving", "it runs on until its replacement does") if new.is_leaving else Step("staying")
         if now.killed_after and not before.killed_after:
             yield Step(_KILLED, kills.report(new))
 
@@ -250,6 +252,8 @@ class _Past:
                 return reason
         if node is not None and node.spec.availability is Availability.DRAIN:
             return "the node is drained"
+        if task.is_leaving:
+            return "its replacement has taken over"
         if task.scheduled_at:
             return "its run has ended"
         if task.is_canary and task.desired_state is not TaskState.REMOVE:

@@ -175,11 +175,11 @@ def test_node_cannot_register_if_it_is_not_in_the_cluster(tx: Transaction) -> No
 
 def test_recovered_node_is_not_set_to_down(tx: Transaction) -> None:
     register(tx, "n1", NodeDescription(), "10.0.0.1")
-    set_state(tx, "n1", NodeState.DOWN, "heartbeat failure", lambda node_id: False)
+    set_state(tx, "n1", NodeState.DOWN, "heartbeat failure", lambda node_id: False, 1)
     node = tx.node("n1")
     assert node is not None
     assert node.status == NodeStatus(NodeState.READY, "", "10.0.0.1")
-    set_state(tx, "n1", NodeState.DOWN, "heartbeat failure", lambda node_id: True)
+    set_state(tx, "n1", NodeState.DOWN, "heartbeat failure", lambda node_id: True, 1)
     node = tx.node("n1")
     assert node is not None
     assert node.status == NodeStatus(NodeState.DOWN, "heartbeat failure", "10.0.0.1")

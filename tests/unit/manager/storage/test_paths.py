@@ -107,7 +107,7 @@ class Hosts(SmallCluster):
         return explain_service(Scratch(self.store.transaction(), (), self.now), self.service(service.id)).message
 
     def power_off(self, name: str) -> None:
-        self.write(lambda tx: set_state(tx, name, NodeState.DOWN, "", lambda _: True))
+        self.write(lambda tx: set_state(tx, name, NodeState.DOWN, "", lambda _: True, self.now))
         self.run()
 
     def power_on(self, name: str) -> None:

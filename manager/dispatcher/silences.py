@@ -1,0 +1,53 @@
+"""Ends the waits of tasks for nodes that are down."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.model import Cluster, Node, Silence
+from manager.queries.nodes import end_of_silence
+from manager.state.store import Event, Transaction
+from manager.state.worklist import Timers
+
+_RECONNECT_TIME = 10 * SECOND
+"""A new leader ends no wait within this time (ns), because nodes could not return while there was no leader."""
+_NEXT = {Silence.SHORT: Silence.LONG, Silence.LONG: Silence.NONE}
+
+
+class Silences:
+    """Implements `manager.state.controller_runner.Controller`. The other controllers follow `NodeStatus.silence`."""
+
+    def __init__(self) -> None:
+        self._timers: Timers[str] = Timers()
+        self._earliest = 0
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        self._earliest = now + _RECONNECT_TIME
+        for node in tx.nodes():
+            self._check(tx, node.id, now)
+        return self._timers.next
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        node_ids = self._timers.take_due(now)
+        for event in events:
+            if isinstance(event.object, Node):
+                node_ids.append(event.object.id)
+            elif isinstance(event.object, Cluster):  # it has the grace period
+                node_ids += [node.id for node in tx.nodes() if node.status.silence]
+        for node_id in node_ids:
+            self._check(tx, node_id, now)
+        return self._timers.next
+
+    def _check(self, tx: Transaction, node_id: str, now: int) -> None:
+        node = tx.node(node_id)
+        if node is None or not node.status.silence:
+            self._timers.clear(node_id)
+            return
+        if node.status.down_since > now:  # the previous leader's clock was ahead
+            node = tx.change(node, status=replace(node.status, down_since=now))
+        due = max(end_of_silence(tx, node, node.status.silence), self._earliest)
+        if now < due:
+            self._timers.set(node_id, due)
+            return
+        tx.change(node, status=replace(node.status, silence=_NEXT[node.status.silence]))
+        self._check(tx, node_id, now)

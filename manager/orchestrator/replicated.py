@@ -16,6 +16,7 @@ from manager.queries.clients import is_switching
 from manager.queries.nodes import must_leave, node_changed
 from manager.queries.sidecars import is_sidecar, members_of
 from manager.queries.tasks import (
+    holds_slot,
     is_dead,
     is_live,
     is_wanted,
@@ -211,7 +212,7 @@ def _scale_down_order(filled: set[int], slots: dict[int, Sequence[Task]]) -> Ite
     """
     by_node: dict[str, list[tuple[bool, int]]] = {}
     for slot in filled:
-        task = next((task for task in slots[slot] if is_live(task)), None)
+        task = next(filter(holds_slot, slots[slot]), None)
         runs = task is not None and task.status.state is TaskState.RUNNING
         by_node.setdefault(task.node_id if task is not None else "", []).append((runs, -slot))
     for copies in by_node.values():

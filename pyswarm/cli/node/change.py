@@ -1,11 +1,11 @@
 """`node update`, `promote` and `demote`."""
 
+import math
 from collections.abc import Callable
 
 import click
 
 from core.settings.volumes import MOVE_ON_DRAIN
-from core.words import pluralize
 from pyswarm.cli.node.listing import nodes_argument
 from pyswarm.cli.output.printing import print_once, print_text
 from pyswarm.cli.parsing.commands import command
@@ -17,10 +17,13 @@ from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import ApiError
 from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import resolve_node
+from pyswarm.client.retry import wait_until
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api
 
 _ATTEMPTS = 10
+_DRAIN_TIMEOUT = 900.0
+"""Seconds. A replacement may have to pull its image and start slowly, and a migration must end."""
 
 
 @command("update", "Update a node.")
@@ -97,11 +100,32 @@ def demote(client: Client, references: tuple[str, ...]) -> None:
             click.echo(f"Manager {reference} demoted in the swarm.")
 
 
-def why_not_empty(client: Client, node_id: str) -> str:
-    """Return an empty text if no task runs on the node."""
+def wait_until_empty(client: Client, node_id: str, report: Callable[[str], None]) -> None:
+    """Wait until a drained node runs no task. Jobs may take any time. Raises OperationFailed for other tasks."""
+    reported: set[str] = set()
+
+    def why_busy_with_jobs() -> str:
+        names = sorted(_name_of(client, task) for task in _running_tasks(client, node_id) if "JobIteration" in task)
+        if new := [name for name in names if name not in reported]:
+            report(f"waiting for the end of {', '.join(new)}. To stop a job, use `pyswarm service rm`")
+            reported.update(new)
+        return ", ".join(names)
+
+    def why_not_empty() -> str:
+        names = sorted({_name_of(client, task) for task in _running_tasks(client, node_id)})
+        return f"the node still runs {', '.join(names)}: see `pyswarm service explain {names[0]}`" if names else ""
+
+    wait_until("jobs still run", why_busy_with_jobs, timeout=math.inf)
+    wait_until("the drain has not ended", why_not_empty, timeout=_DRAIN_TIMEOUT)
+
+
+def _running_tasks(client: Client, node_id: str) -> list[api.Task]:
     tasks = client.get("/tasks", {"filters": {"node": {node_id: True}}})
-    count = sum(task["Status"]["State"] in ("starting", "running") for task in tasks)
-    return f"the node still has {count} {pluralize(count, 'task')}" if count else ""
+    return [task for task in tasks if task["Status"]["State"] in ("starting", "running")]
+
+
+def _name_of(client: Client, task: api.Task) -> str:
+    return client.get(path_to("/services", task["ServiceID"]))["Spec"]["Name"]
 
 
 def read_node(client: Client, reference: str) -> api.Node:

@@ -7,7 +7,7 @@ import click
 
 from core.errors import FailedPrecondition
 from core.settings.volumes import MOVE_ON_DRAIN
-from pyswarm.cli.node.change import read_node, set_role, update_node, why_not_empty
+from pyswarm.cli.node.change import read_node, set_role, update_node, wait_until_empty
 from pyswarm.cli.node.listing import nodes_argument
 from pyswarm.cli.node.logins import Logins, hostname
 from pyswarm.cli.output.printing import print_once, print_text
@@ -86,7 +86,7 @@ def _take_out(ctx: click.Context, node: api.Node, address: SshAddress | None) ->
         update_node(ctx.obj, node_id, _drain_with_volumes)
         if volumes:
             wait_for_drain(ctx.obj, volumes)
-        wait_until("the drain has not ended", partial(why_not_empty, ctx.obj, node_id))
+        wait_until_empty(ctx.obj, node_id, lambda text: print_text(f"{name}: {text}", err=True))
         _demote(ctx, node, host.address)
         print_text(f"{name}: leaving", err=True)
         wait_until(f"{name} cannot leave", partial(_leave, host))

@@ -15,7 +15,7 @@ from core.errors import FailedPrecondition, PyswarmError
 from core.settings.volumes import Policy
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT, order_of
 from pyswarm.cli.cluster.options import package_option
-from pyswarm.cli.node.change import read_node, update_node, why_not_empty
+from pyswarm.cli.node.change import read_node, update_node, wait_until_empty
 from pyswarm.cli.node.logins import Logins, hostname
 from pyswarm.cli.output.printing import confirm, print_text
 from pyswarm.cli.parsing.commands import command
@@ -187,7 +187,7 @@ class _Upgrade:
             report("draining")
             key = self._unlock_key()
             update_node(self.client, node_id, _drain)
-            wait_until("the drain has not ended", partial(why_not_empty, self.client, node_id))
+            wait_until_empty(self.client, node_id, report)
             report("rebooting")
             host.reboot()
             self._wait_for(step, key)

@@ -10,6 +10,8 @@ from tests.support.cluster_sim.world import World, described
 
 MAX_NODES = 7
 MIN_NODES = 3
+LONGEST_STALL = 600
+"""Seconds."""
 
 T = TypeVar("T")
 
@@ -19,6 +21,7 @@ class Failures:
 
     ACTS = (
         "cut",
+        "stall",
         "power_off",
         "break_engine",
         "kill_container",
@@ -38,6 +41,11 @@ class Failures:
     def cut(self, agent: SimAgent | None = None) -> None:
         if agent := agent or self._pick(self._agents()):
             self._world.cut(agent, self._rng.randrange(1, 30))
+
+    def stall(self) -> None:
+        """Stop a daemon for 1 s to 10 minutes, most often briefly. Its containers run on."""
+        if agent := self._pick([agent for agent in self._agents() if agent.connected]):
+            self._world.cut(agent, round(LONGEST_STALL ** self._rng.random()))
 
     def power_off(self, agent: SimAgent | None = None) -> None:
         if agent := agent or self._pick(self._agents()):

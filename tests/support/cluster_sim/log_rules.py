@@ -79,11 +79,7 @@ class LogRules:
         assert not started or len(busy) <= most, f"{len(busy)} slots of {job.id} are in progress; the limit is {most}"
 
     def _check_moves(self, service: Service, events: Iterable[Event]) -> None:
-        moved = [
-            slot
-            for slot, tasks in self._store.slots(service.id).items()
-            if len([task for task in tasks if is_live(task)]) > 1
-        ]
+        moved = [slot for slot, tasks in self._store.slots(service.id).items() if sum(map(holds_slot, tasks)) > 1]
         made = [event.object for event in events if event.kind is EventKind.CREATE]
         started = [task for task in made if isinstance(task, Task) and task.service_id == service.id]
         rolling = service.update_status is not None and service.update_status.state in ROLLING
@@ -212,7 +208,8 @@ class LogRules:
             return False
         placement = service.spec.task.placement
         zones = [item.removeprefix("node.labels.zone==") for item in placement.constraints] if placement else []
-        return bool(task.slot) or all(node.spec.labels.get("zone") == zone for zone in zones)
+        is_updated = bool(task.slot) and not task.is_leaving  # a move needs room on another node
+        return is_updated or all(node.spec.labels.get("zone") == zone for zone in zones)
 
     def _check_completed(self, event: Event, service: Service) -> None:
         """Check that all live tasks have the service's spec when an update or rollback is completed."""
@@ -223,7 +220,7 @@ class LogRules:
         if event.kind is EventKind.DELETE or (before is not None and before.state is status.state):
             return
         for task in self._store.tasks_of_service(service.id):
-            if not is_live(task) or not (task.slot or is_usable(self._store.node(task.node_id))):
+            if not holds_slot(task) or not (task.slot or is_usable(self._store.node(task.node_id))):
                 continue
             held, wanted = (without_volume_settings(spec).container for spec in (task.spec, service.spec.task))
             alike = task.spec_version == service.spec_version or held == wanted
@@ -240,6 +237,10 @@ def _holds_resources(task: Task) -> bool:
 
 def is_live(task: Task) -> bool:
     return task.desired_state < TaskState.SHUTDOWN and task.status.state <= TaskState.RUNNING
+
+
+def holds_slot(task: Task) -> bool:
+    return is_live(task) and not task.is_leaving
 
 
 def _assigns_task(event: Event) -> bool:

@@ -1,6 +1,7 @@
 """The rules for what the clients of a stack get after each log entry, by the tables that nodes receive.
 
 - An address that has led to a ready task keeps one, unless the plan has announced the outage or a fault took the task.
+  The silence of a node is no such fault.
 - In a switch or a rename, an address never leads to two versions at once.
 - The route and the published port lead to the same tasks.
 - No running task is restarted that has the version which its service should have, as after the revert of a switch.
@@ -9,16 +10,16 @@
 from collections import Counter
 from collections.abc import Iterable
 
-from core.model import NetworkPeer, Task, TaskState
+from core.model import Availability, NetworkPeer, Task, TaskState
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
+from manager.queries.nodes import is_lost
 from manager.queries.releases import is_past_watch, newest_release, services_of
 from manager.routing.router_state import RouterTable
 from manager.state.store import Commit, EventKind, Store
 from tests.support.cluster_sim.log_rules import is_live
-from tests.support.cluster_sim.updates import is_good
 
 HOST = "shop.test"
 PUBLISHED_PORT = 8080
@@ -90,10 +91,13 @@ class ClientRules:
             assert not self._is_wanted(address), f"{address} has lost its last ready tasks: {_ids(tasks)}"
 
     def _is_taken_by_fault(self, task: Task) -> bool:
-        """Return whether the task has ended by itself, or its node is down, drained or removed."""
+        """Return whether the task has ended by itself, or was stopped because its node is lost, drained or removed."""
         stored = self._store.task(task.id)
-        has_ended = stored is not None and stored.status.state > TaskState.RUNNING
-        return has_ended or not is_good(self._store.node(task.node_id))
+        if stored is not None and stored.status.state > TaskState.RUNNING:
+            return True
+        node = self._store.node(task.node_id)
+        is_stopped = stored is None or not is_live(stored)
+        return is_stopped and (is_lost(node) or node.spec.availability is Availability.DRAIN)
 
     def _is_wanted(self, address: str) -> bool:
         """Return false if a user has scaled the address's service to 0, or if its removal is due."""
@@ -123,7 +127,7 @@ class ClientRules:
             return  # only servers have a readiness check
         if task.desired_state is not TaskState.SHUTDOWN or task.status.state is not TaskState.RUNNING:
             return
-        if self._is_taken_by_fault(task):
+        if task.is_leaving or self._is_taken_by_fault(task):
             return
         assert service.canary is None, f"the old task {task.id} stops during a switch"
         others = self._store.tasks_of_slot(service.id, task.slot)

@@ -92,7 +92,7 @@ class SwitchSimulation(ReleaseSimulation):
             self._backend = rng.choice(_BACKENDS)
         after = "migrate" if self._has_migration else ""
         front = self._server(self._front, is_good, after=after, needs=self._backend)
-        specs = [_with_clients(front), self._server(self._backend, is_good)]
+        specs = [with_clients(front), self._server(self._backend, is_good)]
         if self._has_migration:
             fails = not is_good and rng.random() < 0.2
             specs.append(migration(FAILS if fails else MIGRATES))
@@ -182,7 +182,7 @@ def _prepare(tx: Transaction) -> None:
     update_router(tx, router.meta.version, replace(router.spec, image=images.GOOD[0]), False, "user")
 
 
-def _with_clients(spec: ServiceSpec) -> ServiceSpec:
+def with_clients(spec: ServiceSpec) -> ServiceSpec:
     labels = {**spec.labels, **route_labels([Route(HOST, port=_PORT, tls="off")])}
     port = PortConfig(target_port=_PORT, published_port=PUBLISHED_PORT)
     return replace(spec, labels=labels, endpoint=EndpointSpec(ports=(port,)))

@@ -7,6 +7,7 @@ it replaces.
 from collections import defaultdict
 from itertools import combinations
 
+from core.clock import SECOND
 from core.model import (
     Availability,
     NodeState,
@@ -25,7 +26,7 @@ from core.model.secrets_and_configs import key_of, references_of
 from core.settings.volumes import without_volume_settings
 from manager.state.store import Commit, EventKind, Slot, slot_of
 from tests.support.cluster_sim import images
-from tests.support.cluster_sim.log_rules import is_live, is_rebalanced
+from tests.support.cluster_sim.log_rules import holds_slot, is_live, is_rebalanced
 from tests.support.cluster_sim.updates import config_of, is_good, is_usable
 from tests.support.cluster_sim.users import is_small
 from tests.support.cluster_sim.volume_rules import policies_of, waits_for_move
@@ -101,8 +102,8 @@ class StateRules:
 
     def tasks_are_on_suitable_nodes(self) -> None:
         for task in self._cluster.store.tasks():
-            if task.node_id and is_live(task):
-                assert self._may_stay(task), f"{task.id} is on a node that it must leave"
+            if task.node_id and holds_slot(task):
+                assert self._may_stay(task) or self._waits(task), f"{task.id} is on a node that it must leave"
 
     def _may_stay(self, task: Task) -> bool:
         """A pinned task stays on a node that is down. A task stays on a drained node until its volumes have moved."""
@@ -117,6 +118,25 @@ class StateRules:
             node.spec.availability is not Availability.DRAIN or waits_for_move(store, task, node)
         )
 
+    def _waits(self, task: Task) -> bool:
+        """Return whether the task may wait for its node: any task for 20 s, and some for 5 minutes.
+
+        A new leader adds up to 10 s. Jobs and migrations also finish on drained nodes.
+        """
+        store = self._cluster.store
+        node = store.node(task.node_id)
+        main = store.task(task.main.id) if task.main is not None else task
+        service = main and store.service(main.service_id)
+        if node is None or service is None:
+            return False
+        runs_once = service.spec.mode.is_job or (service.release is not None and service.release.is_one_shot)
+        if main.is_leaving or node.status.state is not NodeState.DOWN:
+            return main.is_leaving or runs_once
+        policy = service.spec.task.restart
+        is_irreplaceable = runs_once or not task.slot or (policy and policy.condition is RestartCondition.NONE)
+        end = node.status.down_since + (300 if is_irreplaceable else 20) * SECOND
+        return self._cluster.now <= max(end, self._cluster.led_since + 10 * SECOND)
+
     def slots_are_unique(self) -> None:
         """Check that each slot has at most one live task.
 
@@ -124,8 +144,8 @@ class StateRules:
         """
         for service in self._cluster.store.services():
             for slot, tasks in self._cluster.store.slots(service.id).items():
-                assert sum(is_live(task) and task.is_canary for task in tasks) <= 1, f"{slot} has several canaries"
-                live = [task.id for task in tasks if is_live(task) and not task.is_canary]
+                assert sum(holds_slot(task) and task.is_canary for task in tasks) <= 1, f"{slot} has several canaries"
+                live = [task.id for task in tasks if holds_slot(task) and not task.is_canary]
                 most = 1 if (self._starts_first | self._moved).isdisjoint(live) else 2
                 assert len(live) <= most, f"slot {slot} of {service.id} has {len(live)} live tasks"
 

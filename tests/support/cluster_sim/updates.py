@@ -78,6 +78,8 @@ class UpdateProgress:
     ) -> bool:
         if task is None or task.desired_state >= TaskState.SHUTDOWN or task.status.state > TaskState.RUNNING:
             return False
+        if task.is_leaving or (task.node_id and not task.slot and not is_good(store.node(task.node_id))):
+            return False
         if task.status.state < TaskState.RUNNING:
             node = store.node(task.node_id)
             if node is None or node.spec.availability is not Availability.PAUSE:
@@ -118,7 +120,7 @@ def _replaced(store: Store, made: Task, changes: dict[str, Event]) -> list[Task]
             continue
         was_there = max(before.desired_state, before.status.state) <= TaskState.RUNNING
         lived = was_there and task.status.state <= TaskState.SHUTDOWN
-        if lived and (not task.node_id or is_good(store.node(task.node_id))):
+        if lived and not task.is_leaving and (not task.node_id or is_good(store.node(task.node_id))):
             found.append(before)
     newer = any(task.spec_version < made.spec_version and _differs(task, made) for task in found)
     return found if newer else []

@@ -186,5 +186,5 @@ class World:
 
 
 def _is_ended_by_manager(kind: EventKind, task: Task) -> bool:
-    """Return whether a manager deleted or rejected the task. Its container may still run then."""
-    return kind is EventKind.DELETE or task.status.state is TaskState.REJECTED
+    """Return whether a manager deleted or rejected the task, or moves it. Its container may still run then."""
+    return kind is EventKind.DELETE or task.status.state is TaskState.REJECTED or task.is_leaving

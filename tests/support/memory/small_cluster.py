@@ -32,6 +32,7 @@ from core.model.traffic import NO_REPORTS
 from manager.control import services
 from manager.control.releases.controller import ReleaseSupervisor
 from manager.controllers import new_controllers
+from manager.dispatcher.nodes import register, set_state
 from manager.dispatcher.reports import record_statuses
 from manager.routing.traffic import ServiceTraffic
 from manager.state.controller_runner import ControllerRunner
@@ -69,6 +70,7 @@ class SmallCluster:
         """Start a new term with new controllers."""
         self.traffic: dict[str, ServiceTraffic] = defaultdict(ServiceTraffic)
         """The sums of each service's requests, which the routers have reported to this leader."""
+        self.led_since = self.now
         self.readings = Readings()
         self.routing = NO_REPORTS
         controllers = new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__, self.readings)
@@ -151,6 +153,16 @@ class SmallCluster:
 
     def set_state(self, node_id: str, state: NodeState) -> None:
         self.change_node(node_id, status=replace(self.node(node_id).status, state=state))
+
+    def miss_heartbeats(self, node_id: str) -> None:
+        """Mark the node as down, as the dispatcher does. Unlike after `set_state`, its tasks wait for it."""
+        self.write(lambda tx: set_state(tx, node_id, NodeState.DOWN, "", lambda _: True, self.now))
+        self.settle()
+
+    def reconnect(self, node_id: str) -> None:
+        node = self.node(node_id)
+        self.write(lambda tx: register(tx, node_id, node.description, node.status.addr, now=self.now))
+        self.settle()
 
     def create(self, spec: ServiceSpec) -> Service:
         service_id = f"service-{self.new_id()}"

@@ -10,7 +10,7 @@ import pytest
 from core.clock import SECOND
 from core.codec import encode
 from core.errors import InvalidArgument, NotFound, PermissionDenied
-from core.model import ContainerStatus, Node, NodeDescription, NodeState, NodeStatus, TaskState, TaskStatus
+from core.model import ContainerStatus, Node, NodeDescription, NodeState, NodeStatus, Silence, TaskState, TaskStatus
 from manager.dispatcher.inbox import MAX_STATUSES, StatusInbox
 from manager.dispatcher.nodes import MAX_DESCRIPTION, host_of, read_register, register, set_state
 from manager.dispatcher.reports import MAX_TEXT, read_report, record_statuses
@@ -182,7 +182,7 @@ def test_recovered_node_is_not_set_to_down(tx: Transaction) -> None:
     set_state(tx, "n1", NodeState.DOWN, "heartbeat failure", lambda node_id: True, 1)
     node = tx.node("n1")
     assert node is not None
-    assert node.status == NodeStatus(NodeState.DOWN, "heartbeat failure", "10.0.0.1")
+    assert node.status == NodeStatus(NodeState.DOWN, "heartbeat failure", "10.0.0.1", 1, Silence.SHORT)
 
 
 def test_report_is_acknowledged_although_the_agent_has_repeated_it_during_the_write() -> None:

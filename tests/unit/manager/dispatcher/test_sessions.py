@@ -117,7 +117,8 @@ async def test_unreachable_address_is_refused(addr: str) -> None:
 async def test_node_without_engine_is_down_but_keeps_its_session() -> None:
     async with leading() as leader, leader.agent("n1", description=NodeDescription(engine_error="no engine")) as agent:
         await agent.welcomed()
-        assert leader.node("n1").status == NodeStatus(NodeState.DOWN, "no engine", "127.0.0.1")
+        status = leader.node("n1").status
+        assert (status.state, status.message, status.addr) == (NodeState.DOWN, "no engine", "127.0.0.1")
         assert "n1" in leader.dispatcher.sessions
 
 

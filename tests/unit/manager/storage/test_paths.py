@@ -5,6 +5,7 @@ from io import BytesIO
 
 import pytest
 
+from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
 from core.levels import LEVEL
 from core.model import (
@@ -24,10 +25,11 @@ from core.model import (
     UpdateOrder,
 )
 from core.settings.paths import MAX_PATHS, PATHS, PREFIX, SHARED
+from core.timing import NODE_GRACE_PERIOD
 from manager.control.explain import Scratch, explain_service
 from manager.control.nodes import remove_node
 from manager.control.validation import validate_service_spec
-from manager.dispatcher.nodes import register, set_state
+from manager.dispatcher.nodes import register
 from manager.queries.paths import orders_of
 from manager.server.recovery import with_first_node
 from manager.state.backup import read_copy, write_copy
@@ -107,7 +109,8 @@ class Hosts(SmallCluster):
         return explain_service(Scratch(self.store.transaction(), (), self.now), self.service(service.id)).message
 
     def power_off(self, name: str) -> None:
-        self.write(lambda tx: set_state(tx, name, NodeState.DOWN, "", lambda _: True, self.now))
+        self.miss_heartbeats(name)
+        self.wait(NODE_GRACE_PERIOD / SECOND)
         self.run()
 
     def power_on(self, name: str) -> None:

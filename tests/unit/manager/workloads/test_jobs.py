@@ -201,18 +201,15 @@ def test_JOB_04_global_job_runs_only_where_constraints_are_satisfied(cluster: Sm
     assert not in_progress(cluster, service)
 
 
-def test_JOB_04_drained_node_runs_its_task_when_it_is_active_again(cluster: SmallCluster) -> None:
+def test_JOB_04_lost_node_runs_its_task_when_it_is_back(cluster: SmallCluster) -> None:
     service = cluster.create(global_job())
     task = only([task for task in cluster.tasks(service.id) if task.node_id == "node-1"])
     cluster.report(task.id, RUNNING)
-    node = cluster.node("node-1")
-    cluster.put_node(replace(node, spec=NodeSpec(availability=Availability.DRAIN)))
-    cluster.settle()
+    cluster.set_state("node-1", NodeState.DOWN)
     assert cluster.task(task.id).desired_state is TaskState.SHUTDOWN
     cluster.report(task.id, TaskState.SHUTDOWN)
     assert "node-1" not in [task.node_id for task in in_progress(cluster, service)]
-    cluster.put_node(replace(cluster.node("node-1"), spec=NodeSpec()))
-    cluster.settle()
+    cluster.set_state("node-1", NodeState.READY)
     cluster.run_agents()
     assert Counter(task.node_id for task in completed(cluster, service)) == {"node-0": 1, "node-1": 1, "node-2": 1}
 
@@ -229,17 +226,15 @@ def test_task_of_a_lost_node_runs_on_another_node(cluster: SmallCluster) -> None
     assert other.desired_state is COMPLETE
 
 
-def test_task_that_completes_on_a_drained_node_does_not_run_again(cluster: SmallCluster) -> None:
-    service = cluster.create(job(1, 1))
-    moved = only(in_progress(cluster, service))
-    cluster.report(moved.id, RUNNING)
-    node = cluster.node(moved.node_id)
-    cluster.put_node(replace(node, spec=NodeSpec(availability=Availability.DRAIN)))
-    cluster.settle()
-    held = only([task for task in in_progress(cluster, service) if task.id != moved.id])
-    assert held.desired_state is TaskState.READY
-    cluster.report(moved.id, COMPLETE)
-    assert not in_progress(cluster, service)
+@pytest.mark.parametrize("spec", [job(1, 1), global_job()], ids=["replicated", "global"])
+def test_drain_lets_a_task_finish(cluster: SmallCluster, spec: ServiceSpec) -> None:
+    service = cluster.create(spec)
+    tasks = in_progress(cluster, service)
+    cluster.report(tasks[0].id, RUNNING)
+    cluster.change_node(tasks[0].node_id, spec=NodeSpec(availability=Availability.DRAIN))
+    assert {task.desired_state for task in cluster.tasks(service.id)} == {COMPLETE}
+    cluster.run_agents()
+    assert len(completed(cluster, service)) == len(cluster.tasks(service.id)) == len(tasks)
 
 
 def test_JOB_05_completed_task_is_not_restarted_even_with_restart_condition_any(cluster: SmallCluster) -> None:

@@ -1,0 +1,263 @@
+"""A node's silence is a reason to start tasks elsewhere, not yet to stop any."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import InvalidArgument
+from core.levels import LEVEL_0_4
+from core.model import (
+    Availability,
+    ClusterSpec,
+    NodeSpec,
+    RestartCondition,
+    RestartPolicy,
+    ServiceMode,
+    Task,
+    TaskState,
+    UpdateConfig,
+)
+from core.settings.releases import Cause, State
+from manager.control.validation.cluster import validate_cluster_spec
+from manager.diagnosis import of_service
+from manager.networks.uninformed import last_servers, may_need
+from tests.support.memory.releases import migration, release_of, server
+from tests.support.memory.small_cluster import SmallCluster
+from tests.unit.manager.control.releases.site import Site, app
+
+STOP_FIRST = UpdateConfig()
+
+
+class Stalling(Site):
+    def change_node(self, node_id: str, **fields) -> None:
+        """Change the node. Unlike in `Site`, tasks change their states only in `run`."""
+        SmallCluster.change_node(self, node_id, **fields)
+
+    def stall(self, node_id: str) -> None:
+        """Freeze the states of the node's tasks, and mark the node as down."""
+        self.keeps_running |= {task.id for task in self.store.tasks_of_node(node_id)}
+        self.miss_heartbeats(node_id)
+
+    def resume(self, node_id: str) -> None:
+        self.keeps_running.clear()
+        self.reconnect(node_id)
+
+    def only(self, name: str) -> Task:
+        (task,) = (task for task in self.tasks(self.named(name).id) if task.status.state <= TaskState.RUNNING)
+        return task
+
+    def wanted(self, name: str) -> list[str]:
+        tasks = self.tasks(self.named(name).id)
+        return [task.id for task in tasks if task.desired_state < TaskState.SHUTDOWN]
+
+    def findings(self, name: str) -> str:
+        return "\n".join(
+            f"{item.message}; {item.advice}" for item in of_service(self.store, self.named(name), self.now)
+        )
+
+
+def web(image: str = "web:1", replicas: int = 1, **fields):
+    return app("web", image, replicas, host="shop.test", port=8080, **fields)
+
+
+def deployed(*specs) -> Stalling:
+    site = Stalling()
+    assert site.deploy(*specs).state == State.SUCCEEDED
+    site.seen.clear()
+    return site
+
+
+def always_served(site: Site) -> bool:
+    return all(of_route and of_port for of_route, of_port in site.seen)
+
+
+def test_clients_go_to_other_replicas_and_the_tasks_stay_if_the_node_returns():
+    site = deployed(web(replicas=2))
+    before = site.wanted("web")
+    node_id = site.task(before[0]).node_id
+    site.stall(node_id)
+    assert (len(site.of_route()), len(site.of_port()), len(site.of_name("web"))) == (1, 1, 1)
+    site.run(19)
+    assert len(site.of_route()) == 2, "the replacement serves"
+    site.resume(node_id)
+    site.run(12)
+    assert [task.id for task in site.tasks(site.named("web").id)] == before
+    assert len(site.of_route()) == 2
+    assert always_served(site)
+
+
+def test_last_task_keeps_its_clients_until_its_replacement_runs_however_long_that_takes():
+    site = deployed(web("slow:40"))
+    old = site.only("web")
+    site.stall(old.node_id)
+    site.run(35)
+    assert site.of_route() == site.of_port() == site.of_name("web") == ["slow:40"]
+    assert old.id in site.wanted("web")
+    assert "keeps its clients until a replacement runs" in site.findings("web")
+    site.run(10)
+    assert old.id not in site.wanted("web")
+    assert always_served(site)
+
+
+def test_replacement_stays_if_the_returned_node_has_lost_its_containers():
+    site = deployed(web())
+    old = site.only("web")
+    site.stall(old.node_id)
+    site.run(10)
+    (replacement,) = set(site.wanted("web")) - {old.id}
+    site.resume(old.node_id)
+    site.run(5)
+    site.report(old.id, TaskState.FAILED)
+    site.run(30)
+    assert site.wanted("web") == [replacement]
+    assert always_served(site)
+
+
+def test_failed_replacement_is_restarted_while_the_old_task_keeps_its_clients():
+    site = deployed(web("slow:8"))
+    old = site.only("web")
+    site.stall(old.node_id)
+    (first,) = set(site.wanted("web")) - {old.id}
+    site.report(first, TaskState.FAILED)
+    site.run(30)
+    assert site.wanted("web") not in ([], [old.id], [first])
+    assert always_served(site)
+
+
+@pytest.mark.parametrize(("setting", "seconds"), [(None, 20), (45 * SECOND, 45)])
+def test_single_stop_first_task_waits_for_the_grace_period(setting: int | None, seconds: int):
+    site = deployed(web(update=STOP_FIRST, labels={"pyswarm.update.switch": "false"}))
+    site.write(lambda tx: tx.change(tx.cluster, spec=replace(tx.cluster.spec, node_grace_period=setting)))
+    old = site.only("web")
+    site.stall(old.node_id)
+    site.run(seconds - 1)
+    assert site.wanted("web") == [old.id]
+    assert site.of_route() == site.of_port() == site.of_name("web") == ["web:1"]
+    assert "is not replaced for another 1s" in site.findings("web")
+    site.run(3)
+    assert [task.id for task in site.running(site.named("web").id)] != [old.id]
+    assert old.id not in site.wanted("web")
+
+
+def test_new_leader_gives_a_silent_node_time_to_connect():
+    site = deployed(server("worker", "w:1", update=STOP_FIRST))
+    old = site.only("worker")
+    site.stall(old.node_id)
+    site.run(18)
+    site.change_leader()
+    site.run(9)
+    assert site.wanted("worker") == [old.id]
+    site.run(2)
+    assert old.id not in site.wanted("worker")
+
+
+def test_drain_ends_the_wait_for_a_silent_node():
+    site = deployed(server("worker", "w:1", update=STOP_FIRST))
+    old = site.only("worker")
+    site.stall(old.node_id)
+    site.change_node(old.node_id, spec=NodeSpec(availability=Availability.DRAIN))
+    assert old.id not in site.wanted("worker")
+
+
+@pytest.mark.parametrize("mode", [ServiceMode.GLOBAL, ServiceMode.REPLICATED], ids=["global", "without restarts"])
+def test_task_that_no_node_can_take_over_waits_five_minutes(mode: ServiceMode):
+    spec = server("agent", "a:1", None if mode is ServiceMode.GLOBAL else 1, mode=mode, update=STOP_FIRST)
+    if mode is ServiceMode.REPLICATED:
+        spec = replace(spec, task=replace(spec.task, restart=RestartPolicy(RestartCondition.NONE)))
+    site = deployed(spec)
+    before = site.wanted("agent")
+    site.stall(site.task(before[0]).node_id)
+    site.run(299)
+    assert site.wanted("agent") == before
+    site.run(2)
+    assert before[0] not in site.wanted("agent")
+
+
+def migrating(is_job: bool) -> tuple[Stalling, Task]:
+    site = deployed(migration("m:1", retries=True, is_job=is_job), web(after="migrate"))
+    site.send(migration("m:30", retries=True, is_job=is_job), web("web:2", after="migrate"))
+    site.run(5)
+    task = site.only("migrate")
+    site.stall(task.node_id)
+    return site, task
+
+
+@pytest.mark.parametrize("is_job", [False, True])
+def test_migration_waits_for_its_node_and_its_result_counts(is_job: bool):
+    site, task = migrating(is_job)
+    site.run(290)
+    site.resume(task.node_id)
+    site.run(60)
+    assert release_of(site, 2).state == State.SUCCEEDED
+    assert site.started.count(("migrate", "m:30")) == 1
+
+
+@pytest.mark.parametrize("is_job", [False, True])
+def test_migration_whose_end_is_unknown_fails_its_release_and_is_not_repeated(is_job: bool):
+    site, task = migrating(is_job)
+    site.run(330)
+    release = release_of(site, 2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.ONE_SHOT_FAILED)
+    assert f"on host-{task.node_id} is unknown" in release.cause.message
+    assert "is unknown" in site.findings("migrate")
+    site.resume(task.node_id)
+    site.run(60)
+    assert site.started.count(("migrate", "m:30")) == 1
+
+
+def test_errors_during_a_silence_prolong_the_watch_and_revert_nothing():
+    site = deployed(web())
+    site.send(web("web:2"))
+    site.run(5)
+    (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
+    site.stall(other)
+    for _ in range(15):
+        site.request("web", 20, errors=20)
+    site.resume(other)
+    for _ in range(5):
+        site.request("web", 20)
+    assert release_of(site, 2).state == State.RUNNING
+    for _ in range(40):
+        site.request("web", 20)
+    assert release_of(site, 2).state == State.SUCCEEDED
+
+
+def test_bad_release_does_not_pass_because_of_a_silence():
+    site = deployed(web())
+    site.send(web("web:2"))
+    site.run(2)
+    (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
+    site.stall(other)
+    for second in range(50):
+        site.request("web", 20, errors=20)
+        if second == 17:
+            site.resume(other)
+    assert release_of(site, 2).cause.code == Cause.ERRORS
+
+
+def test_new_task_waits_only_for_the_last_servers_that_it_may_need():
+    database = app("db", "db:1", update=STOP_FIRST, labels={"pyswarm.update.switch": "false"})
+    site = deployed(database, web(replicas=2))
+    node_id = site.only("db").node_id
+    site.stall(node_id)
+    replacement = site.task(site.wanted("web")[-1])
+    (needed,) = last_servers(site.store, {node_id})
+    assert needed.service_name == "db"
+    assert may_need(site.store, replacement, needed)
+    assert not may_need(site.store, replace(replacement, spec=replace(replacement.spec, networks=())), needed)
+    assert not may_need(site.store, replacement, replace(needed, is_leaving=True))
+
+
+def test_cluster_with_managers_of_an_earlier_version_replaces_tasks_at_once():
+    site = deployed(web(update=STOP_FIRST))
+    old = site.only("web")
+    site.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_4))
+    site.stall(old.node_id)
+    assert old.id not in site.wanted("web")
+
+
+@pytest.mark.parametrize("period", [-1, 301 * SECOND])
+def test_grace_period_has_limits(period: int):
+    with pytest.raises(InvalidArgument, match="from 0s to 5m0s"):
+        validate_cluster_spec(ClusterSpec(node_grace_period=period))

@@ -1,12 +1,15 @@
 """`pyswarm dev`: run several test hosts on this machine, and simulate their failures."""
 
 import json
+import math
+import signal
 from collections.abc import Callable
 from typing import Literal
 
 import click
 
-from pyswarm.cli.parsing.options import SIZE, Choice, IntRange
+from core.errors import InvalidArgument
+from pyswarm.cli.parsing.options import SIZE, Choice, IntRange, Parsed
 from pyswarm.daemon.config import EXECUTORS
 from pyswarm.tools.dev import Host, Lab
 from pyswarm.tools.dev.lab import host_names
@@ -15,6 +18,8 @@ _SECOND_SET = """
 To run a second set of hosts, set PYSWARM_DEV_NAME, PYSWARM_DEV_ROOT (the folder of the second set) and
 PYSWARM_DEV_SUBNET in the environment of every command.
 """
+_LONGEST_STALL = 24 * 3600
+_ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 
 @click.group(
@@ -96,6 +101,34 @@ def _add_host_command(name: str, help: str, action: Callable[[Host], None], hidd
 @click.option("--only", type=click.Choice(("in", "out")), help="Drop only the packets to HOST (in) or from HOST (out).")
 def cut(host: str, only: Literal["in", "out"] | None) -> None:
     Lab().host(host).cut(only or "both")
+    click.echo(host)
+
+
+def _parse_seconds(text: str) -> float:
+    try:
+        seconds = float(text)
+    except ValueError:
+        seconds = math.nan
+    if not 0 < seconds <= _LONGEST_STALL:
+        raise InvalidArgument(f"invalid seconds {text!r}: write a number above 0 and up to {_LONGEST_STALL}, like 4.5")
+    return seconds
+
+
+@dev.command(
+    help="Suspend pyswarm's daemon on HOST for SECONDS, while its containers keep running. Ctrl-C resumes it early.",
+    context_settings={"ignore_unknown_options": True},  # so a negative number gets the error for SECONDS
+)
+@click.argument("host")
+@click.argument("seconds", type=Parsed("seconds", _parse_seconds))
+def stall(host: str, seconds: float) -> None:
+    stalled = Lab().host(host).stalled()
+    # Blocked signals end only the wait, so none can end this process while the daemon is suspended.
+    signal.pthread_sigmask(signal.SIG_BLOCK, _ENDING_SIGNALS)
+    with stalled:
+        received = signal.sigtimedwait(_ENDING_SIGNALS, seconds)
+    if received is not None:
+        click.echo(f"Interrupted: the daemon of {host} runs again.", err=True)
+        raise SystemExit(128 + received.si_signo)
     click.echo(host)
 
 

@@ -1,4 +1,4 @@
-"""A simulated host: power it on and off, disconnect it, freeze it, and run commands on it."""
+"""A simulated host: power it on and off, disconnect it, freeze it, stall its daemon, and run commands on it."""
 
 import json
 import os
@@ -7,7 +7,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
@@ -134,8 +135,7 @@ class Host:
         commands = self.processes().values()
         if not self.native and not any(command.startswith("dockerd") for command in commands):
             self.start_engine()
-        has_daemon = any("pyswarm daemon" in command for command in commands)
-        if not has_daemon and self.path(f"{DEFAULT_STATE_DIR}/{NODE_FILE}").exists():
+        if not self._daemons() and self.path(f"{DEFAULT_STATE_DIR}/{NODE_FILE}").exists():
             self.start_daemon()
 
     def wait_for_engine(self) -> None:
@@ -191,6 +191,24 @@ class Host:
     def thaw(self) -> None:
         self._up()
         self.cgroup.thaw()
+
+    @contextmanager
+    def stalled(self) -> Iterator[None]:
+        """Suspend the host's pyswarm daemon until the block ends. Its engine, relay and containers keep running.
+
+        Raises LabError if no daemon runs.
+        """
+        daemons = self._daemons()
+        if not daemons:
+            raise LabError(
+                f"no pyswarm daemon runs on {self.name}: if it is a node, run `pyswarm dev poweron {self.name}`; "
+                "otherwise run `pyswarm init` or `pyswarm join` on it"
+            )
+        try:
+            _send_signal(daemons, signal.SIGSTOP)
+            yield
+        finally:
+            _send_signal(daemons, signal.SIGCONT)
 
     def destroy(self) -> None:
         self.poweroff()
@@ -280,6 +298,10 @@ class Host:
     def _image(self) -> Path:
         return self.disk / own_disk.IMAGE
 
+    def _daemons(self) -> list[int]:
+        """Return the process ids of the host's pyswarm daemon, and of a shell that has started it."""
+        return [pid for pid, command in self.processes().items() if "pyswarm daemon" in command]
+
     def _up(self) -> int:
         pid = self.pid
         if pid is None:
@@ -306,6 +328,12 @@ def _common_environment() -> dict[str, str]:
         system = f"{folder}/usr/sbin:{folder}/usr/bin:{system}"
     # /root is this machine's folder. So the host's docker command needs another one for its contexts.
     return {"PATH": f"{here}:{system}", "HOME": "/root", "DOCKER_CONFIG": "/etc/docker/client", **keep}
+
+
+def _send_signal(pids: Sequence[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError):  # the process has ended
+            os.kill(pid, number)
 
 
 def _start_time(pid: int) -> str | None:

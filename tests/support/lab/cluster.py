@@ -102,11 +102,17 @@ class Cluster:
 
     def dev(self, *arguments: str) -> None:
         """Run `pyswarm dev` on this machine, not on a host of the lab."""
+        with self.start_dev(*arguments) as process:
+            output = process.communicate()[0]
+        assert process.returncode == 0, output
+
+    def start_dev(self, *arguments: str) -> "subprocess.Popen[str]":
+        """Start `pyswarm dev` on this machine. Its standard output includes its errors."""
         config = self.lab.config
         own = {"NAME": config.name, "ROOT": str(config.root), "SUBNET": str(config.subnet)}
         environment = os.environ | {f"PYSWARM_DEV_{key}": value for key, value in own.items()}
         command = [sys.executable, "-m", "pyswarm", "dev", *arguments]
-        subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
+        return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def init(self, name: str = "m1", *arguments: str) -> None:
         self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *self._policy(name), *arguments)
@@ -154,9 +160,16 @@ class Cluster:
 
     def form(self, *settings: str, hosts: Sequence[Host] = ()) -> None:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
-        names = [host.name for host in hosts or self.hosts]
+        self._form(hosts or self.hosts, (*self._policy("m1"), *settings))
+
+    def form_with_defaults(self) -> None:
+        """Create a cluster of all hosts with a user's default settings, so without SWARM_POLICY."""
+        self._form(self.hosts, ())
+
+    def _form(self, hosts: Sequence[Host], settings: Sequence[str]) -> None:
+        names = [host.name for host in hosts]
         self.start_daemons(*names)
-        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *self._policy("m1"), *settings)
+        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *settings)
         for name in names[1:]:
             self.join(name, "manager" if name.startswith("m") else "worker")
         self.wait_ready(len(names))

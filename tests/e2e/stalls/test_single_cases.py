@@ -1,0 +1,191 @@
+"""Single stalls and a drain with default settings: on three managers, and on two workers of version 0.4.0."""
+
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.e2e.stalls.engine_log import Container, EngineLog, recording
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, script, steady_requests, web, with_migration
+from tests.support.servers.versions import RELEASE_0_4, unpack, version_in
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
+
+PORT = 8080
+STALL = 30
+"""Seconds. This is longer than a single task waits for its node, and shorter than a migration or cron run waits."""
+EARLIEST_REPLACEMENT = 18
+"""A single task waits 20 s. Its node's last heartbeat can be a period older than the stall."""
+
+
+@pytest.fixture(scope="module", params=["managers", "released_workers"])
+def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    if request.param == "managers":
+        with new_hosts(managers=3, workers=0) as cluster:
+            cluster.form_with_defaults()
+            yield cluster
+        return
+    source = unpack(RELEASE_0_4, tmp_path_factory.mktemp("released"))
+    with new_hosts(managers=1, workers=2) as cluster:
+        cluster.start_daemon_from(source, "w1")
+        cluster.start_daemon_from(source, "w2")
+        cluster.form_with_defaults()
+        assert cluster.nodes()["w1"]["Description"]["PyswarmVersion"] == version_in(source)
+        cluster.pyswarm("m1", "node", "update", "--availability", "pause", "m1")  # so the workers get all tasks
+        yield cluster
+
+
+@pytest.fixture
+def shop(nodes: Cluster, tmp_path: Path) -> Iterator[Shop]:
+    shop = Shop(nodes, tmp_path)
+    yield shop
+    nodes.wait_ready(len(nodes.hosts))
+    shop.run("rm", "shop")
+
+
+@pytest.fixture
+def engines(nodes: Cluster, tmp_path: Path) -> Iterator[EngineLog]:
+    with recording(nodes, tmp_path) as log:
+        yield log
+        print(*log.containers(), sep="\n")  # pytest shows this after a failure
+
+
+def stall(cluster: Cluster, container: Container) -> None:
+    with cluster.host(container.host).stalled():
+        time.sleep(STALL)
+
+
+def wait_until_ended(engines: EngineLog, service: str) -> Container:
+    """Wait until the service's first container has ended, and return it."""
+    wait_for(f"the first container of {service} ends", lambda: engines.of(service)[0].ended, timeout=120)
+    return engines.of(service)[0]
+
+
+def result_of(cluster: Cluster, container: Container) -> tuple[str, int]:
+    """Wait until the managers know the end of the container's task. Return its state and exit code."""
+
+    def final_status() -> Any:
+        status = cluster.api("m1").get(f"/tasks/{container.task_id}")["Status"]
+        return status if status["State"] != "running" else None
+
+    status = wait_for("the task's end is reported", ignoring_errors(final_status))
+    return status["State"], status["ContainerStatus"]["ExitCode"]
+
+
+def site(text: str) -> dict[str, Any]:
+    """Return a start-first service with one replica, a route and a published port."""
+    return web("1", text) | {"ports": [f"{PORT}:80"]}
+
+
+@contextmanager
+def visitors(cluster: Cluster, *paths: str) -> Iterator[None]:
+    """Request each path from each node, on the route and on the published port. Fail if a request fails."""
+    with ExitStack() as stack:
+        by_target = {
+            (host.name, port, path): stack.enter_context(steady_requests(host.address, port, name, path))
+            for host in cluster.hosts
+            for port, name in ((443, HOST), (PORT, ""))
+            for path in paths
+        }
+        wait_for_responses(by_target.values())
+        yield
+        wait_for_responses(by_target.values())
+    assert {target: requests.failures for target, requests in by_target.items() if requests.failures} == {}
+
+
+def wait_for_responses(everyone: Iterable[Requests]) -> None:
+    before = [(requests, requests.bodies.total()) for requests in everyone]
+    wait_for("each visitor gets a response", lambda: all(one.bodies.total() > count for one, count in before), 120)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "exit_code", "restart", "release_state"),
+    [(STALL + 10, 0, "on-failure", "succeeded"), (10, 3, "no", "reverted")],
+    ids=["succeeds_after_the_stall", "fails_in_the_stall"],
+)
+def test_migration_runs_once_and_its_result_decides_the_release(
+    shop: Shop, engines: EngineLog, seconds: int, exit_code: int, restart: str, release_state: str
+) -> None:
+    services = with_migration(web("1"), f"sleep {seconds}; exit {exit_code}")
+    services["migrate"]["restart"] = restart
+    shop.write(services)
+    with shop.start("deploy", "--resolve-image=never", "--rollback-on-failure", "--timeout=3m", "shop") as command:
+        stall(shop.cluster, engines.wait_for("shop_migrate"))
+        output = command.communicate()[0]
+    print(output)
+
+    runs = [(run.stopped, run.exit_code) for run in engines.of("shop_migrate")]
+    assert runs == [(None, exit_code)]
+    assert shop.releases()[0]["State"] == release_state
+    assert command.returncode == (1 if exit_code else 0)
+    if exit_code:
+        assert f"exit ({exit_code})" in output
+
+
+@pytest.mark.parametrize(
+    ("seconds", "exit_code", "result"),
+    [(STALL + 10, 0, "succeeded"), (10, 0, "succeeded"), (10, 3, "failed")],
+    ids=["succeeds_after_the_stall", "succeeds_in_the_stall", "fails_in_the_stall"],
+)
+def test_cron_run_is_neither_stopped_nor_repeated_and_its_result_counts(
+    shop: Shop, engines: EngineLog, seconds: int, exit_code: int, result: str
+) -> None:
+    once = time.strftime("%S %M %H * * *", time.gmtime(time.time() + 20))
+    shop.deploy({"report": script(f"sleep {seconds}; exit {exit_code}") | {"x-cron": once}})
+    stall(shop.cluster, engines.wait_for("shop_report"))
+    run = wait_until_ended(engines, "shop_report")
+
+    assert (run.stopped, run.exit_code) == (None, exit_code)
+    assert result_of(shop.cluster, run) == ("failed" if exit_code else "complete", exit_code)
+
+    def ended_run() -> Any:
+        found = shop.cluster.api("m1").get("/services/shop_report")["Cron"]["Run"]
+        return found if "EndedAt" in found else None
+
+    assert wait_for("the run has ended", ignoring_errors(ended_run))["Result"] == result
+    assert len(engines.of("shop_report")) == 1
+
+
+def test_single_stop_first_task_waits_for_its_node_and_is_then_replaced(shop: Shop, engines: EngineLog) -> None:
+    shop.deploy({"worker": script("exec sleep 1d")})
+    old = engines.wait_for("shop_worker")
+    with shop.cluster.host(old.host).stalled():
+        began = time.time()
+        time.sleep(STALL)
+        new = engines.wait_for("shop_worker", 2)
+    print(f"replaced after {new.started - began:.1f} s")
+
+    assert new.started - began >= EARLIEST_REPLACEMENT
+    wait_until_ended(engines, "shop_worker")
+    assert [container.task_id for container in engines.of("shop_worker") if container.ended is None] == [new.task_id]
+
+
+def test_start_first_task_serves_until_its_slow_replacement_is_ready(shop: Shop, engines: EngineLog) -> None:
+    start_seconds = STALL + 15
+    shop.deploy({"web": site(f"sleep {start_seconds}; {SERVE}")})
+    with visitors(shop.cluster, "/"):
+        stall(shop.cluster, engines.wait_for("shop_web"))
+        wait_until_ended(engines, "shop_web")
+
+    old, new = engines.of("shop_web")
+    assert old.stopped >= new.started + start_seconds
+    assert new.stopped is None
+
+
+def test_drain_fails_no_request_of_a_start_first_service_with_one_replica(shop: Shop, engines: EngineLog) -> None:
+    shop.deploy({"web": site("sleep 3; " + cgi("sleep ${QUERY_STRING:-0}; echo; echo done"))})
+    drained = engines.wait_for("shop_web").host
+    try:
+        with visitors(shop.cluster, "/", "/cgi-bin/index.cgi?12"):
+            shop.cluster.pyswarm("m1", "node", "update", "--availability", "drain", drained)
+            wait_until_ended(engines, "shop_web")
+    finally:
+        shop.cluster.pyswarm("m1", "node", "update", "--availability", "active", drained)
+
+    _old, new = engines.of("shop_web")
+    assert (new.host != drained, new.stopped) == (True, None)

@@ -9,6 +9,8 @@ import grpc
 from worker.link import OpenChannel
 
 _IDLE_SECONDS = 30.0
+_OPTIONS = (("grpc.keepalive_timeout_ms", 30_000),)
+"""A broken stream can kill a user's command. So it outlasts a network outage of 20 s, and TCP's backoff after it."""
 
 
 class Channels:
@@ -28,7 +30,8 @@ class Channels:
     @asynccontextmanager
     async def to(self, addr: str) -> AsyncIterator[grpc.aio.Channel]:
         """Yield a channel to the manager at `addr`. After an error, the channel is not used again."""
-        channel, opened_in = self._unused.pop(addr, None) or self._open_channel(addr), self._round
+        channel = self._unused.pop(addr, None) or self._open_channel(addr, options=_OPTIONS)
+        opened_in = self._round
         is_usable = False
         try:
             yield channel

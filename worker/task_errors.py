@@ -13,6 +13,10 @@ class ExitError(TaskError):
         self.code = code
 
 
+class OutOfMemoryError(ExitError):
+    """The kernel has killed the task's process for lack of memory, within the task's limit or on the host."""
+
+
 class UnhealthyError(TaskError):
     """The task's process runs, but its health check fails."""
 

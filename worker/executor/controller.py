@@ -22,7 +22,15 @@ from core.settings.sidecars import IPC
 from core.units import format_duration
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard, open_requests
 from worker.executor.backend import Backend
-from worker.executor.containers import Container, ContainerGone, MainContainer, NewContainer, NoImage, StartError
+from worker.executor.containers import (
+    OUT_OF_MEMORY,
+    Container,
+    ContainerGone,
+    MainContainer,
+    NewContainer,
+    NoImage,
+    StartError,
+)
 from worker.executor.files import TaskFiles
 from worker.executor.hooks import HookError, Hooks
 from worker.executor.image_files import ImageFiles
@@ -36,7 +44,7 @@ from worker.executor.templates import Templates
 from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy
-from worker.task_errors import ExitError, TaskError, UnhealthyError
+from worker.task_errors import ExitError, OutOfMemoryError, TaskError, UnhealthyError
 from worker.volumes.first_copies import FirstCopies
 
 _END_TIMEOUT = 5.0
@@ -348,6 +356,8 @@ class ContainerController:
             self._record_exit(container, code)
             if code:
                 cause = _HOST_RESTARTED if container.ended_with_host else await self._containers.why_ended(container)
+                if cause == OUT_OF_MEMORY:
+                    raise OutOfMemoryError(code, cause)
                 raise ExitError(code, cause or default_cause)
             if container.ended_with_host and self._task.job_iteration is None:
                 self._observed = dataclasses.replace(self._observed, reason=_HOST_RESTARTED)

@@ -1842,6 +1842,7 @@ class NodeDescription(_message.Message):
     ENGINE_FEATURES_FIELD_NUMBER: _builtins.int
     ENCRYPTION_PROBLEM_FIELD_NUMBER: _builtins.int
     REPORTS_FIELD_NUMBER: _builtins.int
+    SHORTAGES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1876,6 +1877,8 @@ class NodeDescription(_message.Message):
     def engine_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def reports(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeReport]: ...
+    @_builtins.property
+    def shortages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -1900,10 +1903,11 @@ class NodeDescription(_message.Message):
         engine_features: _abc.Iterable[_builtins.str] | None = ...,
         encryption_problem: _builtins.str = ...,
         reports: _abc.Iterable[Global___NodeReport] | None = ...,
+        shortages: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2703,11 +2707,15 @@ class TaskStatus(_message.Message):
     PORTS_FIELD_NUMBER: _builtins.int
     STARTED_AT_FIELD_NUMBER: _builtins.int
     READINESS_FIELD_NUMBER: _builtins.int
+    SHORTAGE_FIELD_NUMBER: _builtins.int
+    START_FAILED_FIELD_NUMBER: _builtins.int
     timestamp: _builtins.int
     state: _builtins.int
     message: _builtins.str
     err: _builtins.str
     started_at: _builtins.int
+    shortage: _builtins.str
+    start_failed: _builtins.bool
     @_builtins.property
     def container(self) -> Global___ContainerStatus: ...
     @_builtins.property
@@ -2725,10 +2733,12 @@ class TaskStatus(_message.Message):
         ports: _abc.Iterable[Global___PortConfig] | None = ...,
         started_at: _builtins.int = ...,
         readiness: Global___Readiness | None = ...,
+        shortage: _builtins.str = ...,
+        start_failed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "readiness", b"readiness"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "message", b"message", "ports", b"ports", "readiness", b"readiness", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2775,11 +2785,15 @@ class FailureStreak(_message.Message):
     LAST_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     FIRST_ID_FIELD_NUMBER: _builtins.int
+    REJECTIONS_FIELD_NUMBER: _builtins.int
+    EXCUSED_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     since: _builtins.int
     node_id: _builtins.str
     first_id: _builtins.str
     """the short name would mean the field above"""
+    rejections: _builtins.int
+    excused: _builtins.int
     @_builtins.property
     def last(self) -> Global___TaskStatus: ...
     def __init__(
@@ -2790,10 +2804,12 @@ class FailureStreak(_message.Message):
         last: Global___TaskStatus | None = ...,
         node_id: _builtins.str = ...,
         first_id: _builtins.str = ...,
+        rejections: _builtins.int = ...,
+        excused: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last", b"last"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "first_id", b"first_id", "last", b"last", "node_id", b"node_id", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "excused", b"excused", "first_id", b"first_id", "last", b"last", "node_id", b"node_id", "rejections", b"rejections", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2851,6 +2867,7 @@ class Task(_message.Message):
     LOG_LIMIT_FIELD_NUMBER: _builtins.int
     IS_LEAVING_FIELD_NUMBER: _builtins.int
     IS_BYPASSED_FIELD_NUMBER: _builtins.int
+    IS_EXCUSED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2864,6 +2881,7 @@ class Task(_message.Message):
     log_limit: _builtins.int
     is_leaving: _builtins.bool
     is_bypassed: _builtins.bool
+    is_excused: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2910,10 +2928,11 @@ class Task(_message.Message):
         log_limit: _builtins.int = ...,
         is_leaving: _builtins.bool = ...,
         is_bypassed: _builtins.bool = ...,
+        is_excused: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_canary", b"is_canary", "is_leaving", b"is_leaving", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_canary", b"is_canary", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015

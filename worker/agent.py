@@ -59,8 +59,9 @@ class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `errors` returns NodeDescription.daemon_errors, and `reports` further NodeDescription.reports. `on_info` is called
-    on the event loop. `first_standby_check` multiplies the time until the first standby sessions are opened.
+    `errors` returns NodeDescription.daemon_errors, `reports` further NodeDescription.reports, and `shortages` measures
+    NodeDescription.shortages. `on_info` is called on the event loop. `first_standby_check` multiplies the time until
+    the first standby sessions are opened.
     """
 
     def __init__(
@@ -85,6 +86,7 @@ class Agent:
         proxy: RouterProxy | None = None,
         errors: Callable[[], tuple[str, ...]] = tuple,
         reports: Callable[[], tuple[NodeReport, ...]] = tuple,
+        shortages: Callable[[], tuple[str, ...]] = tuple,
         version: str = "",
         machine_id: str = "",
         timeout_factor: int = 1,
@@ -99,7 +101,6 @@ class Agent:
         self._on_info = on_info
         self._held = held
         self._reporter = Reporter()
-        self._worker = Worker(executor, database, self._reporter, clock)
         self._ports = PortsFollower(published_ports)
         own_networks: Networks = networks or NoNetworks()
         self._networks = NetworksFollower(own_networks)
@@ -112,7 +113,8 @@ class Agent:
         self._accepts_images = images is not None
         self._version = version
         self._machine_id = machine_id
-        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports)
+        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports, shortages)
+        self._worker = Worker(executor, database, self._reporter, clock, self._node.measure_shortage)
         self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)

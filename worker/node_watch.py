@@ -35,6 +35,7 @@ class NodeWatch:
         on_change: Callable[[], None],
         errors: Callable[[], tuple[str, ...]],
         reports: Callable[[], tuple[NodeReport, ...]] = tuple,
+        shortages: Callable[[], tuple[str, ...]] = tuple,
     ) -> None:
         self.description = NodeDescription()
         self._executor = executor
@@ -43,6 +44,7 @@ class NodeWatch:
         self._on_change = on_change
         self._errors = errors
         self._reports = reports
+        self._shortages = shortages
         self._down_since: float | None = None
         self._wake = asyncio.Event()
         executor.on_change(self.check_now)
@@ -61,6 +63,13 @@ class NodeWatch:
 
     def check_now(self) -> None:
         self._wake.set()
+
+    def measure_shortage(self) -> str:
+        """Return what the node lacks at this moment, or an empty text. Update the description if it differs."""
+        found = self._shortages()
+        if found != self.description.shortages:
+            self.check_now()
+        return next(iter(found), "")
 
     async def run(self) -> None:
         while True:
@@ -91,6 +100,7 @@ class NodeWatch:
             network_features=self._networks.features,
             network_problems=tuple(report.message for report in problems),
             reports=(*problems, *recent_repairs(), *self._reports()),
+            shortages=self._shortages(),
             encryption_problem=self._networks.encryption_problem,
             host_subnets=self._networks.host_subnets,
             host_routes=(*self._networks.host_routes, *found.host_routes),

@@ -149,6 +149,7 @@ from core.model.status import (
     Plugin,
     PortError,
     Readiness,
+    Shortage,
     TaskStatus,
     UpdateStatus,
 )
@@ -335,6 +336,7 @@ __all__ = [
     "ServiceDependency",
     "ServiceMode",
     "ServiceSpec",
+    "Shortage",
     "Silence",
     "StoreObject",
     "Subnet",

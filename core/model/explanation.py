@@ -27,8 +27,8 @@ class NodeVerdict:
     objections: tuple[Objection, ...] = ()
     """Why the node cannot run one more task; empty if it can."""
     failures: str = ""
-    """Recent task failures on the node, published ports that it cannot serve, and networks that it cannot set
-    up, with remedies."""
+    """What the node lacks, recent task failures on it, published ports that it cannot serve, and networks that it
+    cannot set up, with remedies."""
 
 
 @dataclass(frozen=True, slots=True)

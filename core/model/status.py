@@ -30,6 +30,14 @@ class ReportCode(StrEnum):
     """A disk is almost full, or will soon be full."""
 
 
+class Shortage(StrEnum):
+    """What a node has almost run out of. Nodes send these values, so they never change."""
+
+    DISK = "disk"
+    INODES = "inodes"
+    MEMORY = "memory"
+
+
 @dataclass(frozen=True, slots=True)
 class NodeReport:
     """A problem that a node has found."""
@@ -82,6 +90,8 @@ class NodeDescription:
     """Why the node lacks the network feature `wireguard`, with advice. It matters only for encrypted networks."""
     reports: tuple[NodeReport, ...] = ()
     """The `network_problems` with their codes, recent repairs, and full disks. Empty before version 0.4.0."""
+    shortages: tuple[str, ...] = ()
+    """Values of Shortage. Empty before version 0.5.0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +225,10 @@ class TaskStatus:
     """By the node's clock, like `timestamp`."""
     readiness: Readiness | None = None
     """Set if the service has the label `pyswarm.ready`. It stays after the task's end."""
+    shortage: str = ""
+    """The Shortage of the node when the task failed, if any."""
+    start_failed: bool = False
+    """Whether the node has created the container, but could not start its process."""
 
     @property
     def killed_after(self) -> int:

@@ -22,6 +22,10 @@ class FailureStreak:
     """The node of the last one."""
     first_id: str = ""
     """The id of the first one, which is kept for its log."""
+    rejections: int = 0
+    """How many of the last ones in a row were rejected by their nodes."""
+    excused: int = 0
+    """How many of them were excused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +85,8 @@ class Task:
     """The bound volumes that the task uses."""
     failures: FailureStreak | None = None
     """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
+    is_excused: bool = False
+    """Whether the task's failure does not count against its release. See `manager.orchestrator.retries`."""
     is_canary: bool = False
     """Whether the task belongs to a canary update that was not promoted. See `manager.queries.clients`."""
     scheduled_at: int = 0

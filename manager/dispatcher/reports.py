@@ -75,6 +75,8 @@ def _bytes(text: str) -> int:
 def _checked(status: TaskStatus) -> TaskStatus:
     if not TaskState.ASSIGNED <= status.state <= TaskState.REJECTED:
         raise InvalidArgument(f"{status.state.name} is not a state that an agent reports")
+    if _bytes(status.shortage) > _MAX_NAME:
+        raise InvalidArgument("the name of a shortage is too long")
     container = status.container
     if container is not None:
         if _bytes(container.container_id) > _MAX_NAME:

@@ -8,11 +8,13 @@ from dataclasses import replace
 from core.clock import SECOND, Clock
 from core.faults import keep_running
 from core.logs import logger
-from core.model import Readiness, Task, TaskState, TaskStatus
+from core.model import Readiness, Shortage, Task, TaskState, TaskStatus, TeamSpec
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
+from core.settings.teams import limits_of
 from worker.executor import Controller, machine
-from worker.task_errors import BlockedError, TaskError, TemporaryError, UnhealthyError
+from worker.executor.containers import StartError
+from worker.task_errors import BlockedError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
 from worker.tasks.groups import Groups
 
 RETRY_DELAY = 1.0
@@ -25,7 +27,10 @@ log = logger("worker.task")
 
 
 class TaskManager:
-    """Runs `task`, starting at `status`. Calls `on_status(task id, status)` on the event loop with each new status."""
+    """Runs `task`, starting at `status`. Calls `on_status(task id, status)` on the event loop with each new status.
+
+    `shortage` returns what the node lacks at present, or an empty text.
+    """
 
     def __init__(
         self,
@@ -35,6 +40,7 @@ class TaskManager:
         clock: Clock,
         on_status: Callable[[str, TaskStatus], None],
         groups: Groups | None = None,
+        shortage: Callable[[], str] = str,
     ) -> None:
         self.task = task
         self.status = status
@@ -43,6 +49,7 @@ class TaskManager:
         self._clock = clock
         self._on_status = on_status
         self._groups = groups or Groups()
+        self._shortage = shortage
         self._is_removed = False
         self._has_stopped = False
         self._connected = False
@@ -195,13 +202,20 @@ class TaskManager:
             await asyncio.sleep(_BLOCKED_DELAY if isinstance(error, BlockedError) else RETRY_DELAY)
             return
         except TaskError as error:
-            self._set_status(machine.failed(self.status, str(error), self.controller.observed, self._clock.now()))
+            self._fail(str(error), error)
         except Exception as error:
             log.exception("unexpected failure", task=self.task.id, call=step.call)
-            reason = f"internal error: {error!r}"
-            self._set_status(machine.failed(self.status, reason, self.controller.observed, self._clock.now()))
+            self._fail(f"internal error: {error!r}", error)
         else:
             self._set_status(machine.succeeded(self.status, step, self.controller.observed, self._clock.now()))
+
+    def _fail(self, reason: str, error: Exception) -> None:
+        """Report the task's failure, with the facts by which the managers judge whether the node has caused it."""
+        status = machine.failed(self.status, reason, self.controller.observed, self._clock.now())
+        shortage = self._shortage()
+        if isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
+            shortage = Shortage.MEMORY  # the kill has freed the memory, so no measurement shows this
+        self._set_status(replace(status, shortage=shortage, start_failed=isinstance(error, StartError)))
 
     def _report_delay(self, step: machine.Step, reason: str) -> None:
         """Log a temporary error. If it keeps the task from starting, also show it in the task's status."""

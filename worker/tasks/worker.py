@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -27,11 +27,19 @@ log = logger("worker")
 class Worker:
     """A task that has ended is kept until the leader removes it."""
 
-    def __init__(self, executor: Executor, database: Database, reporter: Reporter, clock: Clock) -> None:
+    def __init__(
+        self,
+        executor: Executor,
+        database: Database,
+        reporter: Reporter,
+        clock: Clock,
+        shortage: Callable[[], str] = str,
+    ) -> None:
         self._executor = executor
         self._database = database
         self._reporter = reporter
         self._clock = clock
+        self._shortage = shortage
         self.early_ends: Counter[str] = Counter()
         """How many tasks of each service have ended before the cluster's managers stopped them, since the
         daemon's start. The keys are the services' names. Completed tasks of jobs do not count."""
@@ -132,7 +140,7 @@ class Worker:
 
     def _add(self, task: Task, status: TaskStatus) -> None:
         controller = self._executor.controller(replace(task, status=status))
-        manager = TaskManager(task, status, controller, self._clock, self._on_status, self._groups)
+        manager = TaskManager(task, status, controller, self._clock, self._on_status, self._groups, self._shortage)
         self._managers[task.id] = manager
         self._task_added.set()
         manager.start()

@@ -49,6 +49,7 @@ from worker.network.node import NodeNetworks, open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.network.tunnel.encryption import Encryption
 from worker.network.unsupported import UnsupportedNetworks
+from worker.pressure import Pressure
 from worker.session.connections import Connections
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
@@ -134,6 +135,7 @@ class Member:
             data_path_addr=data_path_addr,
             errors=lambda: (*self._problems, *self._faults.messages),
             reports=lambda: self.disks.reports,
+            shortages=Pressure(lambda: self.disks.spaces).shortages,
             streams=streams,
             volumes=self.volumes,
             images=self.images,

@@ -2,16 +2,18 @@
 
 import asyncio
 import dataclasses
+from unittest.mock import AsyncMock
 
 import pytest
 
 from core.clock import SECOND
-from core.model import NetworkAddress, TaskState, TaskStatus
+from core.model import NetworkAddress, ResourceRequirements, Resources, Shortage, TaskState, TaskStatus
 from core.settings.defaults import STOP_GRACE_PERIOD
 from tests.support.data.tasks import make_task
 from tests.support.fakes.clock import ManualClock
 from tests.support.fakes.fake_executor import FakeExecutor, Script
-from worker.task_errors import TaskError
+from worker.executor.containers import StartError
+from worker.task_errors import ExitError, OutOfMemoryError, TaskError
 from worker.tasks.task_manager import RELEASE_LIMIT, RETRY_DELAY, TaskManager
 
 S = TaskState
@@ -48,6 +50,24 @@ class Watched:
 
     def set_desired(self, desired):
         self.manager.update(dataclasses.replace(self.manager.task, desired_state=desired))
+
+
+@pytest.mark.parametrize(
+    ("error", "limit", "expected"),
+    [
+        (StartError("cannot mount", 128), 0, ("", True)),
+        (ExitError(137), 0, ("", False)),
+        (OutOfMemoryError(137), 1 << 20, ("", False)),
+        (OutOfMemoryError(137), 0, (Shortage.MEMORY, False)),
+    ],
+)
+async def test_failure_says_whether_the_host_lacked_memory_and_whether_the_start_failed(error, limit, expected):
+    task = make_task()
+    resources = ResourceRequirements(limits=Resources(memory_bytes=limit))
+    watched = Watched(dataclasses.replace(task, spec=dataclasses.replace(task.spec, resources=resources)))
+    watched.manager.controller.start = AsyncMock(side_effect=error)
+    status = await watched.until(S.FAILED)
+    assert (status.shortage, status.start_failed) == expected
 
 
 async def test_AGT_01_every_state_is_reported():

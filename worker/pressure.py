@@ -1,0 +1,48 @@
+"""Measures whether the node lacks disk space, inodes or memory. The scheduler uses such a node last."""
+
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+from core.linux.filesystems import Usage, space_of
+from core.model import Shortage
+
+_LOW_SHARE = 0.05
+_ENOUGH = {Shortage.DISK: 2 << 30, Shortage.INODES: 50_000, Shortage.MEMORY: 256 << 20}
+"""These free amounts are no shortage, however small their share is."""
+_RECOVERY_FACTOR = 1.5
+HOLD_SECONDS = 120.0
+"""A shortage ends this long after its last measurement, because each change costs a new session and a Raft entry."""
+
+
+class Pressure:
+    """`disks` returns a path on each disk that tasks need."""
+
+    def __init__(self, disks: Callable[[], Iterable[Path]], clock: Callable[[], float] = time.monotonic) -> None:
+        self._disks = disks
+        self._clock = clock
+        self._ends: dict[Shortage, float] = {}
+
+    def shortages(self) -> tuple[str, ...]:
+        """Take a measurement, and return what the node lacks."""
+        now = self._clock()
+        for kind, usage in self._measure():
+            limit = min(_ENOUGH[kind], _LOW_SHARE * (usage.used + usage.free))
+            if kind in self._ends:
+                limit *= _RECOVERY_FACTOR
+            if usage.free < limit:
+                self._ends[kind] = now + HOLD_SECONDS
+        self._ends = {kind: end for kind, end in self._ends.items() if now < end}
+        return tuple(kind for kind in Shortage if kind in self._ends)
+
+    def _measure(self) -> Iterator[tuple[Shortage, Usage]]:
+        for disk in self._disks():
+            with suppress(OSError):  # the check of disks reports this error
+                space = space_of(disk)
+                yield Shortage.DISK, space.bytes
+                yield Shortage.INODES, space.inodes
+        memory = psutil.virtual_memory()
+        yield Shortage.MEMORY, Usage(memory.total - memory.available, memory.available)

@@ -96,6 +96,11 @@ def was_evicted(task: Task) -> bool:
     )
 
 
+def was_rejected(task: Task) -> bool:
+    """Return whether the task's node could not prepare it, for example because a pull has failed."""
+    return task.status.state is TaskState.REJECTED and not was_evicted(task)
+
+
 def was_placed(task: Task) -> bool:
     return task.status.state >= TaskState.ASSIGNED and task.status.message != NEVER_PLACED
 
@@ -322,7 +327,15 @@ def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
     earlier = task.failures
     if earlier is None or run_time(task.status) >= _END_OF_STREAK:
         earlier = FailureStreak(since=min(task.status.timestamp, now), first_id=task.id)
-    return replace(new, failures=replace(earlier, count=earlier.count + 1, last=task.status, node_id=task.node_id))
+    streak = replace(
+        earlier,
+        count=earlier.count + 1,
+        last=task.status,
+        node_id=task.node_id,
+        rejections=earlier.rejections + 1 if was_rejected(task) else 0,
+        excused=earlier.excused + task.is_excused,
+    )
+    return replace(new, failures=streak)
 
 
 def want(tx: Transaction, task: Task, desired: TaskState) -> None:

@@ -1,6 +1,5 @@
 """Counts the recent task failures of each service on each node. Nodes with many failures are used last."""
 
-from collections import deque
 from collections.abc import Collection
 
 from core.clock import SECOND
@@ -9,7 +8,7 @@ from core.limits import MAX_FAILURES
 FAILURE_WINDOW = 300 * SECOND
 """A node with MAX_FAILURES failures within this time (ns) counts as faulty for the service."""
 
-_NONE: tuple[int, dict[str, deque[int]]] = (-1, {})
+_NONE: tuple[int, dict[str, list[int]]] = (-1, {})
 
 
 class Failures:
@@ -19,17 +18,19 @@ class Failures:
     """
 
     def __init__(self) -> None:
-        self._times: dict[str, tuple[int, dict[str, deque[int]]]] = {}
+        self._times: dict[str, tuple[int, dict[str, list[int]]]] = {}
 
-    def note(self, service_id: str, spec_version: int, node_id: str, time: int) -> None:
-        """Record that a task has failed at `time` (ns)."""
+    def note(self, service_id: str, spec_version: int, node_id: str, time: int, is_node_fault: bool) -> None:
+        """Record that a task has failed at `time` (ns). If the node may be the cause, it is faulty at once."""
         version, nodes = self._times.get(service_id, (spec_version, {}))
         if spec_version < version:
             return
         if spec_version > version:
             nodes = {}
         self._times[service_id] = spec_version, nodes
-        nodes.setdefault(node_id, deque(maxlen=MAX_FAILURES)).append(time)
+        weight = MAX_FAILURES if is_node_fault else 1
+        known = nodes.get(node_id, ())
+        nodes[node_id] = sorted([*known, *[time] * weight])[-MAX_FAILURES:]  # a new leader reads tasks in any order
 
     def forget(self, service_id: str) -> None:
         self._times.pop(service_id, None)

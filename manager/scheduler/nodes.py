@@ -4,6 +4,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from itertools import islice
 
 from core.model import Node, Task, TaskState
+from manager.queries.pressure import shortages_of
 from manager.scheduler.filters import filters_for, objection_of
 from manager.scheduler.node_info import Claim, NodeInfo
 from manager.scheduler.pool import Pool
@@ -30,6 +31,8 @@ class Nodes:
         self._copies: dict[str, dict[NodeInfo, int]] = {}
         self._changed: set[str] = set()
         self.suspects: set[NodeInfo] = set()
+        self.under_pressure: set[NodeInfo] = set()
+        """The nodes that lack disk space, inodes or memory."""
 
     def __iter__(self) -> Iterator[NodeInfo]:
         return iter(self._nodes.values())
@@ -85,6 +88,10 @@ class Nodes:
             info = self._nodes[node.id] = NodeInfo(node)
         else:
             info.update(node)
+        if shortages_of(node):
+            self.under_pressure.add(info)
+        else:
+            self.under_pressure.discard(info)
         self._refresh_pools(info)
         return info
 
@@ -98,6 +105,7 @@ class Nodes:
         for pool in self._pools.values():
             pool.remove(info)
         self.suspects.discard(info)
+        self.under_pressure.discard(info)
         self._changed.add(node_id)
 
     def update_suspect(self, info: NodeInfo) -> None:

@@ -1,6 +1,6 @@
 """The scheduler: assigns PENDING tasks to nodes, or stores on a task why no node can take it."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import islice
@@ -8,6 +8,7 @@ from itertools import islice
 from core.clock import SECOND
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
 from manager.queries.encryption import is_encrypted_ingress
+from manager.queries.pressure import may_be_node_fault
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import NEVER_PLACED
 from manager.scheduler.bound import BoundTasks, Destination, Storage
@@ -19,7 +20,7 @@ from manager.scheduler.pool import Pool
 from manager.scheduler.queue import Batch, Queue, key_of
 from manager.scheduler.requirements import Requirements, RequirementsCache, features_of, special_features
 from manager.scheduler.sidecars import describe_group, joint_requirements, unplaced_sidecars
-from manager.scheduler.spread import spread, spread_by_labels, stay
+from manager.scheduler.spread import Penalties, spread, spread_by_labels, stay
 from manager.state.store import Event, EventKind, Transaction, View
 
 MAX_TASKS = 200
@@ -29,6 +30,9 @@ MAX_READ = 1_000
 SUSPECT_RETRY = SECOND
 """The time between two checks of disconnected nodes. No event reports that a node has reconnected."""
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
+_UNDER_PRESSURE = 1
+_FAULTY = 2
+"""The higher penalty, so that a retry goes to another node even if all others are under pressure."""
 
 
 class Scheduler:
@@ -156,7 +160,7 @@ class Scheduler:
 
     def _note_failure(self, task: Task, time: int) -> None:
         if task.slot:  # the scheduler does not choose the nodes of global services
-            self._failures.note(task.service_id, task.spec_version, task.node_id, time)
+            self._failures.note(task.service_id, task.spec_version, task.node_id, time, may_be_node_fault(task))
 
     def _shut_down_unplaced(self, tx: Transaction, now: int) -> int:
         """Mark unwanted tasks without a node as SHUTDOWN, because no agent does this. Return their number."""
@@ -198,9 +202,9 @@ class Scheduler:
 
     def _schedule(self, batch: Batch, tx: Transaction, now: int, limit: int) -> int:
         """Assign up to `limit` tasks, or store why they have no node. Return the number of processed tasks."""
-        faulty, wanted = self._faulty(batch, now), min(limit, len(batch))
-        pool = self._pool(batch, faulty, tx, wanted)
-        places = self._places(batch, pool, faulty, tx, wanted)
+        penalties, wanted = self._penalties(batch, now), min(limit, len(batch))
+        pool = self._pool(batch, penalties, tx, wanted)
+        places = self._places(batch, pool, penalties, tx, wanted)
         placed = 0
         for task in self._tasks(batch, batch.first(limit), tx):
             info = next(places, None)
@@ -295,15 +299,15 @@ class Scheduler:
             if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
                 advice = "; ".join(map(str, objection.advise(batch.requirements, home)))
                 return storage.explain(tx, destination.claimants[0], home.node, advice)
-        faulty = self._faulty(batch, now)
-        pool = self._pool(batch, faulty, tx, 1)
-        return next(self._places(batch, pool, faulty, tx, 1), None) or pool.explain()
+        penalties = self._penalties(batch, now)
+        pool = self._pool(batch, penalties, tx, 1)
+        return next(self._places(batch, pool, penalties, tx, 1), None) or pool.explain()
 
-    def _pool(self, batch: Batch, faulty: Collection[NodeInfo], tx: Transaction, wanted: int) -> Pool:
+    def _pool(self, batch: Batch, penalties: Penalties, tx: Transaction, wanted: int) -> Pool:
         """Return a pool that contains the best nodes for `wanted` tasks, or else all suitable nodes."""
         if not batch.node_id:
             if not batch.preferences:
-                found = self._nodes.lightest(batch.requirements, batch.service_id, wanted, faulty)
+                found = self._nodes.lightest(batch.requirements, batch.service_id, wanted, penalties)
                 for info in found:
                     self._refresh(info, tx)
                 small = Pool(batch.requirements, (info for info in found if self._nodes.get(info.id) is info))
@@ -317,7 +321,7 @@ class Scheduler:
         return Pool(batch.requirements, [still] if still else [])
 
     def _places(
-        self, batch: Batch, pool: Pool, faulty: Collection[NodeInfo], tx: Transaction, wanted: int
+        self, batch: Batch, pool: Pool, penalties: Penalties, tx: Transaction, wanted: int
     ) -> Iterator[NodeInfo]:
         """Yield a node for each task, until no node in `pool` can take another task."""
         copies = partial(self._nodes.copies, batch.service_id)
@@ -329,17 +333,20 @@ class Scheduler:
         if batch.node_id:
             candidates = stay(pool)
         elif batch.preferences:
-            candidates = spread_by_labels(pool, self._nodes, copies(), faulty, batch.preferences, can_take)
+            candidates = spread_by_labels(pool, self._nodes, copies, penalties, batch.preferences, can_take)
         else:
-            candidates = spread(pool, copies, faulty, wanted)
+            candidates = spread(pool, copies, penalties, wanted)
         for info in candidates:
             if can_take(info):
                 yield info
 
-    def _faulty(self, batch: Batch, now: int) -> set[NodeInfo]:
-        """Return the nodes on which many of the batch's tasks have failed recently."""
-        found = self._failures.faulty_nodes(batch.service_id, batch.spec_version, now)
-        return {info for node_id in found if (info := self._nodes.get(node_id)) is not None}
+    def _penalties(self, batch: Batch, now: int) -> Penalties:
+        """Return the nodes under pressure, and those on which the batch's tasks have failed recently."""
+        penalties = dict.fromkeys(self._nodes.under_pressure, _UNDER_PRESSURE)
+        for node_id in self._failures.faulty_nodes(batch.service_id, batch.spec_version, now):
+            if (info := self._nodes.get(node_id)) is not None:
+                penalties[info] = penalties.get(info, 0) + _FAULTY
+        return penalties
 
     def _refresh(self, info: NodeInfo, tx: Transaction) -> None:
         """Update the node in the index.

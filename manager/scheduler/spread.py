@@ -15,19 +15,25 @@ from manager.scheduler.pool import Pool
 
 Copies = Callable[[], Mapping[NodeInfo, int]]
 """Returns how many tasks of the service each node has."""
+Penalties = Mapping[NodeInfo, int]
+"""Positive numbers for the nodes to avoid. Such a node gets a task only if no node with a lower number can take it."""
 
 
-def spread(pool: Pool, copies: Copies, faulty: Collection[NodeInfo], wanted: int) -> Iterator[NodeInfo]:
+def spread(pool: Pool, copies: Copies, penalties: Penalties, wanted: int) -> Iterator[NodeInfo]:
     """Yield a node for each task while any node can take a task.
-
-    The nodes in `faulty` come last, because tasks of the service have failed on them repeatedly.
 
     The caller must assign a task to each yielded node, or make the pool refuse the node. `wanted` is the number of
     tasks that need a node.
     """
-    yield from _level_by_level(pool, copies, faulty, wanted)
-    if faulty:
-        yield from _level_by_level(pool, copies, frozenset(pool).difference(faulty), wanted)
+    for skip in _skipped_in_turn(penalties):
+        yield from _level_by_level(pool, copies, skip, wanted)
+
+
+def _skipped_in_turn(penalties: Penalties) -> Iterator[Collection[NodeInfo]]:
+    """Yield the nodes that each pass leaves out. Each pass admits the next penalty, and the last one all nodes."""
+    yield penalties
+    for admitted in sorted(set(penalties.values())):
+        yield {node for node, penalty in penalties.items() if penalty > admitted}
 
 
 def stay(pool: Pool) -> Iterator[NodeInfo]:
@@ -52,8 +58,8 @@ def _level_by_level(pool: Pool, copies: Copies, skip: Collection[NodeInfo], want
             level = min(higher, default=None)
 
 
-_Entry = tuple[bool, int, int, int, NodeInfo]
-"""(is faulty, tasks of the service, all tasks, unique number, node). The unique number avoids comparisons of nodes."""
+_Entry = tuple[int, int, int, NodeInfo]
+"""(tasks of the service, all tasks, unique number, node). The unique number avoids comparisons of nodes."""
 CanTake = Callable[[NodeInfo], bool]
 
 
@@ -86,9 +92,9 @@ class Branch:
 
     def _take_node(self, can_take: CanTake) -> NodeInfo | None:
         while self.nodes:
-            faulty, tasks, load, number, node = heappop(self.nodes)
+            tasks, load, number, node = heappop(self.nodes)
             if can_take(node):
-                heappush(self.nodes, (faulty, tasks + 1, load + 1, number, node))
+                heappush(self.nodes, (tasks + 1, load + 1, number, node))
                 return node
         return None
 
@@ -101,8 +107,8 @@ def labels_of(placement: Placement | None) -> tuple[str, ...]:
 def spread_by_labels(
     pool: Pool,
     nodes: Iterable[NodeInfo],
-    copies: Mapping[NodeInfo, int],
-    faulty: Collection[NodeInfo],
+    copies: Copies,
+    penalties: Penalties,
     labels: Sequence[str],
     can_take: CanTake,
 ) -> Iterator[NodeInfo]:
@@ -110,6 +116,19 @@ def spread_by_labels(
 
     Nodes without a label are grouped together.
     """
+    for skip in _skipped_in_turn(penalties):
+        root = _tree(pool, nodes, copies(), skip, labels)
+        while (found := root.take(can_take)) is not None:
+            yield found
+
+
+def _tree(
+    pool: Pool,
+    nodes: Iterable[NodeInfo],
+    copies: Mapping[NodeInfo, int],
+    skip: Collection[NodeInfo],
+    labels: Sequence[str],
+) -> Branch:
     root = Branch()
     numbers = count()
     for node in nodes:
@@ -118,11 +137,10 @@ def spread_by_labels(
         for label in labels:
             branch = branch.branches.setdefault(label_of(node.node, label), Branch())
             branch.tasks += copies.get(node, 0)
-        if pool.admits(node):
-            branch.nodes.append((node in faulty, copies.get(node, 0), node.load, next(numbers), node))
+        if node not in skip and pool.admits(node):
+            branch.nodes.append((copies.get(node, 0), node.load, next(numbers), node))
     _order(root)
-    while (found := root.take(can_take)) is not None:
-        yield found
+    return root
 
 
 def _order(branch: Branch) -> None:

@@ -33,8 +33,8 @@ PURE_MODULES = {
     " key_rotation network_entries network_log network_state overlaps port_errors proxied_ports",
     "manager/notifications": "*",
     "manager/orchestrator": "*",
-    "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths releases"
-    " clients data handover team_fields team_references team_rules teams",
+    "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths pressure"
+    " releases clients data handover team_fields team_references team_rules teams",
     "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
     " router_state servers settings switch traffic",
     "manager/routing/certificates": "findings",

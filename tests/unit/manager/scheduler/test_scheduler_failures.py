@@ -44,10 +44,10 @@ def next_node(stage: Scheduling, **wishes: object) -> str:
     return node_id
 
 
-@pytest.mark.parametrize("state", [TaskState.FAILED, TaskState.REJECTED])
-def test_SCH_09_node_is_avoided_after_five_failures(state: TaskState):
+@pytest.mark.parametrize(("state", "limit"), [(TaskState.FAILED, MAX_FAILURES), (TaskState.REJECTED, 1)])
+def test_SCH_09_node_is_avoided_after_five_failures_or_one_rejection(state: TaskState, limit: int):
     stage = cluster()
-    fail(stage, MAX_FAILURES - 1, state)
+    fail(stage, limit - 1, state)
     assert next_node(stage) == "emptier"
     fail(stage, 1, state)
     assert next_node(stage) == "fuller"

@@ -1,0 +1,98 @@
+"""Decides about tasks that their node may have made fail: whether a release excuses them, and their backoff.
+
+An excused task is replaced on another node, and does not count as a failure of its update or release. The scheduler
+avoids its node (manager.scheduler.failures). The decision is stored when the task is replaced, so it cannot change.
+"""
+
+from itertools import islice
+
+from core.clock import SECOND
+from core.model import FailureStreak, RestartCondition, RestartPolicy, Service, Shortage, Task, TaskState
+from core.settings.labels import STACK
+from manager.queries.paths import is_only_place
+from manager.queries.pressure import never_started, shortages_of
+from manager.queries.releases import active_release
+from manager.queries.tasks import is_wanted, may_have, service_for, was_rejected
+from manager.scheduler.verdicts import objections_on
+from manager.state.store import View
+
+_RETRIES = 1
+"""The excused failures in a slot, if the release itself may be the cause, as with a missing image or a memory leak."""
+_RETRIES_AFTER_FULL_DISK = 2
+_FIRST_BACKOFF = 2 * SECOND
+_LONGEST_BACKOFF = 60 * SECOND
+_MAX_DOUBLINGS = 10
+_MAX_NODES_BEFORE_BACKOFF = 50
+"""With the default restart delay, the scheduler forgets the first rejections soon after this many."""
+
+
+def is_excused(view: View, service: Service, task: Task) -> bool:
+    """Return whether a failed task is tried on another node before it counts against its release."""
+    if task.is_excused:
+        return True
+    if task.status.state not in (TaskState.FAILED, TaskState.REJECTED) or not is_wanted(task):
+        return False
+    if not _belongs_to_safe_release(view, service, task):
+        return False
+    shortages = {task.status.shortage} if task.status.shortage else set(shortages_of(view.node(task.node_id)))
+    if not never_started(task) and not (shortages and _may_run_again(service, task)):
+        return False
+    is_disk_full = bool(shortages & {Shortage.DISK, Shortage.INODES})
+    limit = _RETRIES_AFTER_FULL_DISK if is_disk_full else _RETRIES
+    return _streak_of(task).excused < limit and _fits_elsewhere(view, service, task)
+
+
+def backoff_end(view: View, service: Service, task: Task) -> int:
+    """Return the time (ns) before which a rejected task is not replaced; 0 if it has no backoff.
+
+    The backoff begins when each eligible node has had its try. It delays no task that a node accepts.
+    """
+    if not was_rejected(task) or task.spec_version != service_for(service, task).spec_version:
+        return 0
+    policy = task.spec.restart or RestartPolicy()
+    if policy.max_attempts or policy.condition is RestartCondition.NONE:
+        return 0  # the policy ends the tries
+    repeats = _streak_of(task).rejections - _eligible_nodes(view, service, task)
+    if repeats < 0:
+        return 0
+    return task.meta.created_at + min(_FIRST_BACKOFF << min(repeats, _MAX_DOUBLINGS), _LONGEST_BACKOFF)
+
+
+def _streak_of(task: Task) -> FailureStreak:
+    return task.failures or FailureStreak()
+
+
+def _belongs_to_safe_release(view: View, service: Service, task: Task) -> bool:
+    """Return whether an active release of the policy `safe`, or its revert, has set the task's spec."""
+    if service.release is None or service.cron is not None or task.spec != service.spec.task:
+        return False
+    release = active_release(view, service.spec.labels.get(STACK, ""))
+    return release is not None and release.id == service.release.id and release.watch is not None
+
+
+def _may_run_again(service: Service, task: Task) -> bool:
+    """Return whether the task is a server that its policy restarts. Each run of a migration counts."""
+    if service.release is not None and service.release.is_one_shot:
+        return False
+    policy = task.spec.restart or RestartPolicy()
+    if policy.condition is RestartCondition.NONE:
+        return False
+    return not policy.max_attempts or _streak_of(task).count < policy.max_attempts
+
+
+def _is_tied_to_node(view: View, task: Task) -> bool:
+    return not task.slot or task.main is not None or bool(task.volumes) or is_only_place(view, task)
+
+
+def _fits_elsewhere(view: View, service: Service, task: Task) -> bool:
+    if _is_tied_to_node(view, task):
+        return False
+    others = (node for node in view.nodes() if node.id != task.node_id and may_have(view, node, service))
+    return any(not objections_on(view, task, node) for node in others)
+
+
+def _eligible_nodes(view: View, service: Service, task: Task) -> int:
+    if _is_tied_to_node(view, task):
+        return 1
+    eligible = (node for node in view.nodes() if may_have(view, node, service))
+    return max(1, len(list(islice(eligible, _MAX_NODES_BEFORE_BACKOFF))))

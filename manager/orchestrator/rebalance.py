@@ -18,6 +18,7 @@ from manager.orchestrator.update_status import is_unfinished
 from manager.queries.bindings import group_bindings
 from manager.queries.data import unbound_data
 from manager.queries.nodes import node_changed
+from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import main_task_of, members_of, sidecars_run, tasks_beside
 from manager.queries.tasks import ended_by_itself, holds_slot, in_order, new_task, want
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
@@ -118,7 +119,8 @@ class Rebalancer:
         if run is None:
             self._loads = Loads(tx) if self._loads is None else self._loads
             run = self._runs[service_id] = _Run(tx, service, self._loads)
-            self._excluded.setdefault(service_id, set())
+            under_pressure = (node.id for node in tx.nodes() if shortages_of(node))
+            self._excluded.setdefault(service_id, set()).update(under_pressure)
         while run.touched:
             run.update_slot(tx, service, run.touched.pop())
         error = _abort_reason(service, now)

@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.ids import IdSource
 from core.model import RestartCondition, RestartPolicy, Service, Task, TaskState
 from core.settings.defaults import RESTART_DELAY, grace_period
+from manager.orchestrator.retries import backoff_end, is_excused
 from manager.queries.nodes import is_lost
 from manager.queries.tasks import (
     ended_by_itself,
@@ -57,6 +58,8 @@ def may_replace(view: View, service: Service, task: Task, now: int) -> bool:
 
     The maximum number of restarts applies to each slot and spec version.
     """
+    if task.is_excused:
+        return True
     policy = policy_of(service)
     if policy.condition is RestartCondition.NONE:
         return False
@@ -75,14 +78,18 @@ def may_replace(view: View, service: Service, task: Task, now: int) -> bool:
 def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> int | None:
     """Set the desired state of an ended task to SHUTDOWN, and replace the task if the policy allows.
 
-    A task can fail before its own restart delay is over, for example while its image is pulled. Then change nothing,
-    and return the time (ns) at which to call this function again. Otherwise return None.
+    A task can fail before its own restart delay is over, for example while its image is pulled. Then, and during the
+    backoff of a rejected task, change nothing, and return the time (ns) at which to call this function again. Otherwise
+    return None.
     """
     service = service_for(service, task)
+    time = backoff_end(tx, service, task)
     if task.desired_state < TaskState.RUNNING and not is_dirty(tx, task, service):
-        time = delay_end(tx, service, task, now)
-        if time > now:
-            return time
+        time = max(time, delay_end(tx, service, task, now))
+    if time > now:
+        return time
+    if is_excused(tx, service, task):
+        task = tx.change(task, is_excused=True)
     replace_task(tx, service, task, ids, now)
     return None
 

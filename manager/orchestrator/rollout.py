@@ -23,6 +23,7 @@ from core.model import (
 from core.units import format_duration
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace
+from manager.orchestrator.retries import backoff_end, is_excused
 from manager.orchestrator.slot_states import Phase, SlotState, SlotTable, Trait
 from manager.orchestrator.update_status import early_end, state_of
 from manager.queries.bindings import bindings_of
@@ -31,6 +32,7 @@ from manager.queries.sidecars import sidecars_run, tasks_beside
 from manager.queries.tasks import (
     ended_by_itself,
     holds_slot,
+    in_order,
     is_dirty,
     is_live,
     is_wanted,
@@ -200,6 +202,8 @@ class Rollout:
         if not check.live:
             if check.is_rollback and any(map(is_wanted, check.tasks)):
                 return SlotState(Phase.STARTING)  # a rollback ends only when all slots run
+            if any(is_excused(check.tx, check.service, task) for task in check.tasks if is_wanted(task)):
+                return SlotState(Phase.STARTING)  # the next try waits for a delay
             return SlotState()
         current = _current_tasks(check)
         if not current:
@@ -353,6 +357,8 @@ def _failed_task(check: _Check, version: int) -> Task | None:
     """Return a task of the update to `version` that did not start or has ended early, or such a sidecar."""
     monitor = _monitor(check.config)
     for task in check.tasks:
+        if is_excused(check.tx, check.service, task):
+            continue
         is_own = task.spec_version == version
         if is_own and _has_ended_within(task, monitor):
             if _has_completed_as_meant(check.tx, check.service, task, check.tasks, check.now):
@@ -458,4 +464,5 @@ def _retry_time(check: _Check) -> int:
     failed = [task for task in check.tasks if ended_by_itself(task) and task.spec_version == version]
     if not failed:
         return check.now
-    return max(task.meta.updated_at or check.now for task in failed) + delay_of(check.service)
+    delay_end = max(task.meta.updated_at or check.now for task in failed) + delay_of(check.service)
+    return max(delay_end, backoff_end(check.tx, check.service, in_order(failed)[-1]))

@@ -47,6 +47,7 @@ from manager.queries.tasks import (
     spec_changed,
     successor,
     want,
+    was_rejected,
 )
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.state.worklist import Worklist
@@ -232,7 +233,9 @@ class UpdateSupervisor:
         for task in old:
             if task is not kept or not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
                 want(tx, task, TaskState.SHUTDOWN)
-        new = successor(service, kept, self._ids, now)
+        last = in_order(tasks)[-1]
+        is_retry = last.spec_version == service.spec_version and (last.is_excused or was_rejected(last))
+        new = successor(service, last if is_retry else kept, self._ids, now)  # a retry continues the count of failures
         tx.create(replace(new, desired_state=TaskState.RUNNING) if start_first else new)
 
 

@@ -11,6 +11,7 @@ from core.model.traffic import RouteCounts
 from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
 from core.units import format_duration
+from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import PLACEMENT_LIMIT
 from manager.orchestrator.update_status import CANARY_FAILED, early_end
 from manager.queries.releases import services_of
@@ -104,7 +105,8 @@ class CanarySupervisor:
         seen = self._observe(service_id, service.canary, canaries, now)
         settings = settings_of(service.spec).canary
         self._timers.set(service_id, now + _PERIOD)
-        if failure := _failed_task(canaries, seen.refusing_since, now):
+        judged = [task for task in canaries if not is_excused(tx, service, task)]
+        if failure := _failed_task(judged, seen.refusing_since, now):
             fail(tx, service, failure, now)
         elif service.canary.is_switch:
             advance_switch(tx, service, canaries, self._ids, now)

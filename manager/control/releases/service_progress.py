@@ -23,6 +23,7 @@ from core.units import format_duration
 from manager.control.releases.one_shots import is_busy
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
 from manager.diagnosis.remedies import exceeded_default, has_failed, reason_of
+from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
@@ -163,14 +164,17 @@ class ServiceJudge:
             return True
         streaks = [slot.task.failures for slot in slots if slot.task.failures]
         if self._member.is_one_shot and not self._is_first:  # in a new stack, it may fail until its database runs
-            # After a short restart delay, the next task may run already, and then only it has the count.
-            counts = [*(streak.count for streak in streaks), *(slot.failures for slot in slots)]
-            return max(counts, default=0) >= MAX_ATTEMPTS
+            return any(self._attempts(slot.task) >= MAX_ATTEMPTS for slot in slots)
         is_paused = self._status.phase in (Phase.PAUSED, Phase.ROLLBACK_PAUSED)
         if not self._member.is_one_shot and (is_paused or self._has_failed_unproved()):
             return True
         failing_since = min((streak.since for streak in streaks), default=self._now)
         return self._keeps_failing() and self._is_late(max(self._sent_at, failing_since))
+
+    def _attempts(self, task: Task) -> int:
+        """Return the number of failures of the task and of its predecessors, without the excused ones."""
+        earlier = task.failures.count - task.failures.excused if task.failures else 0
+        return earlier + (has_failed(task) and not is_excused(self._view, self._service, task))
 
     def _has_failed_unproved(self) -> bool:
         """Return whether a task has failed that belongs to a renamed service, or that has never opened its port."""
@@ -181,7 +185,7 @@ class ServiceJudge:
         is_update = self._member.action != Action.CREATE
         for task in self._view.tasks_of_service(self._service.id):
             is_own = self._is_new(task) and not is_dirty(self._view, task, self._service)
-            if not is_own:
+            if not is_own or is_excused(self._view, self._service, task):
                 continue
             if is_renamed and (has_failed(task) or _follows_failure(task)):
                 return True
@@ -285,7 +289,8 @@ def _is_error(finding: Finding, code: Code) -> bool:
 
 def _follows_failure(task: Task) -> bool:
     """Return whether the task replaces one that has failed. With a short task history, that one is deleted at once."""
-    return task.failures is not None and has_failed(replace(task, status=task.failures.last))
+    streak = task.failures
+    return streak is not None and streak.count > streak.excused and has_failed(replace(task, status=streak.last))
 
 
 def _is_ready(task: Task) -> bool:

@@ -29,6 +29,7 @@ from manager.diagnosis.remedies import (
     unserved_ports,
 )
 from manager.orchestrator.ordered import ORDERED
+from manager.queries.pressure import pressure_text, shortages_of
 from manager.queries.tasks import example_task, host_of, is_dead, is_live
 from manager.scheduler.verdicts import verdicts
 from manager.state.controller_runner import ControllerRunner
@@ -170,7 +171,9 @@ def _with_failures(
     here = [task for task in failed if task.node_id == verdict.node_id]
     prefix = "at least " if is_partial else ""
     failures = f"{prefix}{describe(here, now)}: {remedy(view, here[-1])}" if here else ""
-    return replace(verdict, failures="; ".join(filter(None, (failures, *problems))))
+    shortages = shortages_of(view.node(verdict.node_id))
+    pressure = pressure_text(shortages) if shortages else ""
+    return replace(verdict, failures="; ".join(filter(None, (pressure, failures, *problems))))
 
 
 def _message(service: Service, waiting: Collection[Task], total: int, found: Iterable[Finding]) -> str:

@@ -9,6 +9,7 @@ from core.model import Service, Task, TaskState
 from core.words import pluralize
 from manager.diagnosis.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
 from manager.orchestrator.restart import is_filled
+from manager.orchestrator.retries import backoff_end
 from manager.queries.finding import Code, Finding, Severity, whole_seconds
 from manager.queries.tasks import (
     ended_by_itself,
@@ -64,9 +65,21 @@ def failures(view: View, service: Service, now: int) -> Iterator[Finding]:
     if is_live(worst.newest) and is_running(view, worst.newest):
         message += f"; the new task has run for {whole_seconds(now - worst.newest.meta.updated_at)}"
         message += f", and the last one ended after {whole_seconds(ran)}" if (ran := run_time(last.status)) else ""
+    message += next_try(view, worst.newest, now)
     is_undecided = severity is Severity.ERROR and is_wanted(worst.newest)
     words, command = remedy(view, last)
     yield Finding(Code.FAILURES, severity, message, words, last, is_undecided, command=command)
+
+
+def next_try(view: View, task: Task, now: int) -> str:
+    """Return the end of a message that says for how long a rejected task backs off; empty if it does not."""
+    service = view.service(task.service_id)
+    if service is None or not is_wanted(task):
+        return ""
+    wait = backoff_end(view, service, task) - now
+    if wait <= 0:
+        return ""
+    return f"; after repeated rejections, the next try waits for {whole_seconds(wait)}, or for an update of the service"
 
 
 def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:

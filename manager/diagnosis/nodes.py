@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from core.model import Network, Node, NodeDescription, NodeState, Service, Task
+from core.model import Network, Node, NodeDescription, NodeState, Service, Shortage, Task
 from core.model.network import is_encrypted
 from core.model.status import NodeReport, ReportCode
 from core.settings.routes import is_router
@@ -18,6 +18,7 @@ from manager.queries.encryption import uses_encrypted_network
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about
 from manager.queries.ingress_network import ingress_bindings
 from manager.queries.nodes import hostname_of, remedy_while_down
+from manager.queries.pressure import pressure_text, shortages_of
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.storage.paths.advice import folders_on
@@ -62,10 +63,18 @@ def _of_node(view: View, node: Node) -> Iterator[Finding]:
         yield Finding(Code.NODE, Severity.WARNING, text)
     yield from (Finding(Code.PORT, Severity.WARNING, error.message) for error in node.port_errors)
     yield from (Finding(Code.NETWORK, Severity.WARNING, error.message) for error in node.network_errors)
+    if shortages := shortages_of(node):
+        yield Finding(Code.PRESSURE, Severity.WARNING, f"node {pressure_text(shortages)}", _relief(shortages))
     for report in _reports_of(node):
         code = _CODES.get(report.code, Code.HOST)
         severity = Severity.ERROR if code is Code.DATA_PATH else Severity.WARNING
         yield Finding(code, severity, report.message, _JOURNAL if code is Code.DAEMON else "")
+
+
+def _relief(shortages: Sequence[str]) -> str:
+    if Shortage.MEMORY in shortages:
+        return "`pyswarm stats` shows which services take the memory; give them limits and reservations, or add memory"
+    return "delete files there, or enlarge the disk"
 
 
 def _cloned(node: Node) -> Finding:

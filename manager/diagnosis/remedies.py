@@ -13,6 +13,7 @@ from core.model import (
     RestartCondition,
     RestartPolicy,
     Service,
+    Shortage,
     Task,
     TaskState,
     TeamSpec,
@@ -23,6 +24,7 @@ from core.units import format_duration, format_size
 from core.words import pluralize
 from manager.queries.finding import Remedy
 from manager.queries.ingress_network import ingress_bindings
+from manager.queries.pressure import named
 from manager.queries.tasks import host_of, is_dirty, was_evicted
 from manager.queries.teams import team_of
 from manager.scheduler.failures import FAILURE_WINDOW
@@ -170,12 +172,17 @@ def reason_of(task: Task) -> str:
     if task.status.state is TaskState.COMPLETE and has_failed(task):
         return task.status.err or _ENDING_COMMAND
     meaning = _EXIT_CODES.get(task.status.err.removeprefix("task: non-zero exit "))
-    return f"{task.status.err}, which usually means {meaning}" if meaning else task.status.err
+    reason = f"{task.status.err}, which usually means {meaning}" if meaning else task.status.err
+    if task.status.shortage:
+        reason += f"; its node lacked {named([task.status.shortage])}"
+    return reason
 
 
 def is_fault_of_the_host(task: Task) -> bool:
     """Return whether the task's failure says nothing about the next task."""
-    return was_evicted(task) or any(part in task.status.err for part in (_POWER_LOSS, _REMOVED))
+    if task.is_excused or was_evicted(task):
+        return True
+    return any(part in task.status.err for part in (_POWER_LOSS, _REMOVED))
 
 
 def unserved_ports(view: View, service: Service) -> dict[str, str]:
@@ -260,7 +267,7 @@ def exceeded_default(view: View, task: Task) -> str:
 def _template(task: Task) -> str | Remedy:
     if task.status.state is TaskState.COMPLETE and not task.status.err:
         return _RUN_ONCE if STACK in task.spec.container.labels else _USE_A_JOB
-    if _FULL_DISK in task.status.err.lower():
+    if _FULL_DISK in task.status.err.lower() or task.status.shortage in (Shortage.DISK, Shortage.INODES):
         return _FREE_SPACE
     if _MISSING_IMAGE in task.status.err:
         if is_cluster_image(task.spec.container.image):

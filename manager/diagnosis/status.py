@@ -201,11 +201,24 @@ def _why_ended(task: Task) -> str:
 
 
 def _rejections_by_all(view: View, service: Service, slots: Sequence[Slot], now: int) -> int:
-    """The scheduler gives tasks to a node with MAX_FAILURES recent failures only if no other node is left."""
-    streaks = [slot.task.failures for slot in slots if slot.is_rejected and slot.task.failures]
-    if not streaks or max(min(item.last.timestamp, now) - item.since for item in streaks) < _SHORTEST_REJECTION:
+    """The scheduler returns to a node that has rejected a task only if no other node is left.
+
+    Below feature level 7, streaks count no rejections, and the leader may leave a node only after MAX_FAILURES.
+    """
+    tasks = [slot.task for slot in slots if slot.is_rejected]
+    streaks = [task.failures for task in tasks if task.failures]
+    if max((_rejection_time(task, now) for task in tasks), default=0) < _SHORTEST_REJECTION:
         return 0
     count = sum(item.count for item in streaks)
     is_global = service.spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB)
     nodes = len(streaks) if is_global else sum(may_have(view, node, service) for node in view.nodes())
-    return count if count > MAX_FAILURES * nodes else 0
+    have_all_tried = sum(item.rejections for item in streaks) > nodes or count > MAX_FAILURES * nodes
+    return count if have_all_tried else 0
+
+
+def _rejection_time(task: Task, now: int) -> int:
+    """Return the time (ns) between the first and the last rejection in the task's slot."""
+    if task.failures is None:
+        return 0
+    last = task.status if is_dead(task) else task.failures.last
+    return min(last.timestamp, now) - task.failures.since

@@ -6,6 +6,7 @@ from core.clock import SECOND
 from core.model import Readiness, ReadyState, Task, TaskState
 from core.settings import ready
 from core.words import pluralize
+from manager.diagnosis.failures import next_try
 from manager.diagnosis.kills import of_killed_task
 from manager.diagnosis.placement import is_on_down_node, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
@@ -40,7 +41,8 @@ def of_task(view: View, task: Task, now: int) -> list[Finding]:
     found, service = [], view.service(task.service_id)
     if has_failed(task):
         words, command = remedy(view, task)
-        found = [Finding(Code.FAILURES, Severity.ERROR, reason_of(task), words, task, command=command)]
+        message = reason_of(task) + next_try(view, task, now)
+        found = [Finding(Code.FAILURES, Severity.ERROR, message, words, task, command=command)]
     elif is_live(task) and service is not None:
         shown = main_reason(filter(is_waiting, [task]))
         found = [*assigned(view, [task], now), *findings.of_tasks(view, service, [task], now, shown)]

@@ -80,6 +80,8 @@ class Code(StrEnum):
     """In the last 24 hours, a node has removed a damaged image or undone an interrupted copy into a volume."""
     DISK = "disk"
     """A node's disk has used 85 % of its bytes or inodes, or will be full within two days."""
+    PRESSURE = "pressure"
+    """A node has almost no disk space, inodes or memory left, so it gets new tasks last."""
     VERSIONS = "versions"
     """The nodes run different versions of pyswarm."""
     BACKUP = "backup"

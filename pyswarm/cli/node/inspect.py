@@ -59,6 +59,8 @@ def _status(found: api.Node, description: api.NodeDescription) -> Iterator[str]:
     yield f" Availability:         \t{capitalised(found['Spec']['Availability'])}"
     if status.get("Addr"):
         yield f" Address:\t\t{status['Addr']}"
+    if shortages := description.get("Shortages"):
+        yield f" Pressure:\t\t{', '.join(shortages)} (gets new tasks last)"
     if clones := found.get("Clones"):
         yield f" Refused Clones:\t{', '.join(clones)}"
     if plane := description.get("DataPlane"):

@@ -11,6 +11,7 @@ from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
 from core.settings.labels import STACK
 from manager.control import TaskCounts
 from manager.networks.encryption_problems import unreachable_peers
+from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import main_of
 from manager.queries.tasks import is_dead, is_wanted, newest
 from manager.state.store import View
@@ -67,6 +68,12 @@ class LeaderCollector(Collector):
             if node.clones:
                 clones.add_metric([node.id, name], len(node.clones))
         yield clones
+        text = "1 for what a node lacks, so that it gets new tasks last: disk, inodes or memory"
+        pressure = GaugeMetricFamily("swarm_node_pressure", text, labels=["node_id", "node_name", "resource"])
+        for node, name in self._nodes:
+            for shortage in shortages_of(node):
+                pressure.add_metric([node.id, name, shortage], 1)
+        yield pressure
         text = "Nodes that this node's encrypted networks do not reach, and that are not down"
         unreachable = GaugeMetricFamily("swarm_node_unreachable_peers", text, labels=["node_id", "node_name"])
         for node, name in self._nodes:

@@ -6,6 +6,7 @@ from core.errors import InvalidArgument
 from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
 from core.model.tunnels import USERSPACE, WIREGUARD
 from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
+from manager.queries.pressure import shortages_of
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
@@ -54,6 +55,7 @@ def show_node(node: Node, roots: Roots) -> api.Node:
         "Spec": show_node_spec(node.spec),
         "Description": {
             **_show_description(node.description or NodeDescription()),
+            **omit_zero(Shortages=list(shortages_of(node))),
             "TLSInfo": show_node_tls(node, roots),
         },
         "Status": {"State": api_name(node.status.state), **omit_zero(Message=_message(node), Addr=node.status.addr)},

@@ -53,6 +53,12 @@ def test_task_on_a_node_that_is_down_does_not_count_as_running():
         running_tasks(cluster.store, "db")
 
 
+def test_pressure_names_what_a_node_lacks():
+    cluster = VolumeCluster()
+    cluster.change_node("a", description=replace(cluster.node("a").description, shortages=("disk", "memory")))
+    assert by_label(cluster, "swarm_node_pressure", "resource") == {"disk": 1, "memory": 1}
+
+
 def test_clones_are_counted_for_their_node():
     cluster = VolumeCluster()
     cluster.change_node("a", clones=("192.0.2.2", "192.0.2.3"))

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.limits import MAX_FAILURES
 from core.model import RestartCondition, RestartPolicy, ServiceMode, TaskState, TaskStatus
 from manager.diagnosis import Code, Phase, status_of
 from manager.diagnosis.known import KnownFindings
@@ -68,19 +67,22 @@ def test_failed_slot_that_is_about_to_be_scaled_away_is_no_failure():
 
 def reject(cluster: SmallCluster, service, times: int, pause: int = 6) -> None:
     for _ in range(times):
+        while not cluster.live(service.id):  # the backoff
+            cluster.wait(1)
         (task,) = cluster.live(service.id)
         cluster.report_status(task.node_id, task.id, TaskStatus(cluster.now, TaskState.REJECTED, err="no such image"))
         cluster.wait(pause)
 
 
 def test_wait_ends_when_every_node_has_rejected_tasks_since_its_start():
-    cluster = SmallCluster(nodes=2)
+    cluster = SmallCluster(nodes=8)
     web, early, late = cluster.create(spec()), Rejections(), Rejections()
 
     def error(wait: Rejections) -> str:
         return wait.error(show_status(web, status(cluster, web), with_slots=True))
 
-    reject(cluster, web, 2 * MAX_FAILURES)
+    reject(cluster, web, 8)
+    assert status(cluster, web).rejections == 0
     assert error(early) == ""
     reject(cluster, web, 1)
     assert (error(early), error(late)) == ("no node can run its tasks: no such image", "")
@@ -89,9 +91,9 @@ def test_wait_ends_when_every_node_has_rejected_tasks_since_its_start():
 def test_rejections_within_30_seconds_do_not_count():
     cluster = SmallCluster(nodes=1)
     web = cluster.create(spec(restart=RestartPolicy(delay=SECOND)))
-    reject(cluster, web, 2 * MAX_FAILURES, pause=2)
+    reject(cluster, web, 4, pause=2)
     assert status(cluster, web).rejections == 0
-    assert status(cluster, web).slots[0].failures == 2 * MAX_FAILURES
+    assert status(cluster, web).slots[0].failures == 4
 
 
 def test_cached_status_is_kept_until_its_tasks_or_other_objects_change():

@@ -15,6 +15,7 @@ from core.model import (
     RestartPolicy,
     Service,
     ServiceMode,
+    Shortage,
     Task,
     TaskState,
     UpdateConfig,
@@ -279,3 +280,12 @@ def test_rebalance_of_unsuitable_services_is_refused() -> None:
     cluster.report(failing.id, TaskState.FAILED)
     with pytest.raises(FailedPrecondition, match="is being updated, and the update is paused: "):
         rebalance(cluster, service)
+
+
+def test_no_task_moves_to_a_node_under_pressure():
+    cluster, service = on_one_node()
+    cluster.change_node("node-1", description=replace(cluster.node("node-1").description, shortages=(Shortage.DISK,)))
+    rebalance(cluster, service)
+    cluster.run_agents()
+    assert where(cluster, service) == {"node-0": 4}
+    assert state(cluster, service).completed_at

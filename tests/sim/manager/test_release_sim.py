@@ -4,6 +4,7 @@ import pytest
 
 from core.settings.releases import ACTIVE, Cause, State
 from tests.sim.manager.test_cluster_sim import seeds
+from tests.support.cluster_sim.pressure_run import PressureSimulation
 from tests.support.cluster_sim.release_backup_run import ReleaseBackupSimulation
 from tests.support.cluster_sim.release_run import ReleaseSimulation
 from tests.support.cluster_sim.release_switch_run import SwitchSimulation
@@ -39,6 +40,17 @@ def test_clients_keep_a_ready_task_under_the_policy_safe(seed: int) -> None:
 def test_clients_keep_a_ready_task_with_a_new_leader_after_each_entry(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
     SwitchSimulation(seed, restless=True).run(120)
+
+
+@pytest.mark.parametrize("seed", seeds("0-1"))
+def test_good_release_succeeds_although_a_disk_is_full(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
+    PressureSimulation(seed, restless=seed % 2 == 1).run(120)
+
+
+@pytest.mark.nightly
+def test_the_simulation_of_full_disks_excuses_tasks() -> None:
+    assert any(PressureSimulation(seed).run(120)["excused"] for seed in range(10))
 
 
 @pytest.mark.nightly

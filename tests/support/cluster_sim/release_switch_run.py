@@ -53,7 +53,7 @@ _REQUESTS = 20
 _BAD = (images.CRASHING, images.AILING, images.SICK, images.MISSING, ERRORS, ERRORS)
 
 
-class _ListeningAgent(MigratingAgent):
+class ListeningAgent(MigratingAgent):
     """Also reports the open port of each task whose readiness is checked."""
 
     def _set_status(self, held: HeldTask, status: TaskStatus) -> None:
@@ -64,7 +64,7 @@ class _ListeningAgent(MigratingAgent):
 
 class SwitchSimulation(ReleaseSimulation):
     ACTS = (*ReleaseSimulation.ACTS, "roll_back", "scale", "promote", "fail")
-    AGENT = _ListeningAgent
+    AGENT = ListeningAgent
 
     def __init__(self, seed: int, restless: bool = False) -> None:
         super().__init__(seed, restless)

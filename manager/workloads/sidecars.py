@@ -11,6 +11,7 @@ from core.ids import IdSource
 from core.model import DependencyCondition, JobStatus, MainTask, Service, Task, TaskState
 from core.settings.service import settings_of
 from manager.orchestrator.restart import delay_end, may_replace, start_time, stop_limit
+from manager.orchestrator.retries import backoff_end
 from manager.queries.sidecars import main_of, shares_of, sidecars_of
 from manager.queries.tasks import (
     ended_by_itself,
@@ -166,7 +167,8 @@ def _restart_time(tx: Transaction, service: Service, task: Task, main: Task, now
     if not ended_by_itself(task):
         # An agent stops the sidecars of a main task that ends, and may report the main task's end later.
         return (task.meta.updated_at or now) + stop_limit(main)
-    return delay_end(tx, service, task, now) if task.desired_state is TaskState.READY else now
+    earliest = delay_end(tx, service, task, now) if task.desired_state is TaskState.READY else now
+    return max(earliest, backoff_end(tx, service, task))
 
 
 def _must_wait(service: Service, main: Task) -> bool:

@@ -16,6 +16,7 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
+from core.settings.sidecars import SIDECAR_OF
 from manager.diagnosis import Code, of_service
 from manager.diagnosis.tasks import of_task
 from manager.queries.tasks import is_live
@@ -94,6 +95,17 @@ def test_RST_10_start_first_update_that_continues_backs_off():
     cluster.update(web.id, replace(spec(image="missing"), update=update))
     assert reject_for(cluster, web, 200)[-3:] == [32, 60, 60]
     assert len(cluster.running(web.id)) == 1
+
+
+def test_RST_10_rejected_sidecar_backs_off():
+    cluster = SmallCluster(nodes=2)
+    cluster.create(spec())
+    sidecar = cluster.create(replace(spec(None, name="logs", image="missing"), labels={SIDECAR_OF: "web"}))
+    for _ in range(20):
+        for task in cluster.tasks(cluster.named("web").id):
+            cluster.report(task.id, min(task.desired_state, TaskState.SHUTDOWN))
+        cluster.wait(0.1)
+    assert reject_for(cluster, sidecar, 200)[-3:] == [32, 60, 60]
 
 
 def test_RST_04_limited_attempts_have_no_backoff():

@@ -13,10 +13,10 @@ TESTS = Path(__file__).resolve().parents[1]
 PAGE = TESTS.parent / "docs/internals/swarm-behaviour.md"
 
 STATEMENTS = {
-    "SCH": 25,
+    "SCH": 26,
     "CON": 6,
     "REP": 7,
-    "RST": 9,
+    "RST": 10,
     "UPD": 12,
     "ORD": 7,
     "GLB": 5,

@@ -1,6 +1,6 @@
 """`service ls` and `service ps`."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import click
 
@@ -66,10 +66,22 @@ def ps(client: Client, /, services: tuple[str, ...], filters: tuple[tuple[str, s
         # Docker's `service ps -q` prints full ids, unlike its `node ps -q`.
         print_tasks(client, tasks, **{**shown, "no_trunc": shown["no_trunc"] or shown["quiet"]})
         for service in {service["ID"]: service for service in (*by_id, *by_name) if service["ID"] in ids}.values():
-            if service.get("Error"):
-                print_text(f"{service['Spec']['Name']}: {service['Error']}", err=True)
+            for note in _notes(service, tasks):
+                print_text(f"{service['Spec']['Name']}: {note}", err=True)
     if missing := [no_such_service(client, reference) for reference, identifier in found.items() if not identifier]:
         raise click.ClickException("\n".join(missing))
+
+
+def _notes(service: api.Service, tasks: Sequence[api.Task]) -> Iterator[str]:
+    """Yield why the service lacks tasks, where the table does not show it."""
+    if error := service.get("Error"):
+        yield error
+    if any(task["ServiceID"] == service["ID"] and _awaits_retry(task) for task in tasks):
+        yield f"a rejected task waits for its next try; see `pyswarm service explain {service['Spec']['Name']}`"
+
+
+def _awaits_retry(task: api.Task) -> bool:
+    return task["Status"]["State"] == "rejected" and task["DesiredState"] not in ("shutdown", "remove")
 
 
 def service_id(reference: str, by_id: Sequence[api.Service], by_name: Sequence[api.Service]) -> str:

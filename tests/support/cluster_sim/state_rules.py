@@ -24,6 +24,7 @@ from core.model import (
 )
 from core.model.secrets_and_configs import key_of, references_of
 from core.settings.volumes import without_volume_settings
+from manager.queries.waits import is_migration
 from manager.state.store import Commit, EventKind, Slot, slot_of
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.log_rules import holds_slot, is_live, is_rebalanced
@@ -129,7 +130,7 @@ class StateRules:
         service = main and store.service(main.service_id)
         if node is None or service is None:
             return False
-        runs_once = service.spec.mode.is_job or (service.release is not None and service.release.is_one_shot)
+        runs_once = service.spec.mode.is_job or is_migration(store, service)
         if main.is_leaving or node.status.state is not NodeState.DOWN:
             return main.is_leaving or runs_once
         policy = service.spec.task.restart

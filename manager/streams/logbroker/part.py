@@ -8,10 +8,11 @@ from proto import dispatcher_pb2 as pb
 
 
 class NodePart:
-    """One node's tasks in a subscription."""
+    """One node's tasks in a subscription. `created_at` is in nanoseconds since 1970."""
 
-    def __init__(self, node_id: str) -> None:
+    def __init__(self, node_id: str, created_at: int) -> None:
         self.node_id = node_id
+        self._created_at = created_at
         self.over = True
         """Whether no more lines are expected from the node."""
         self.deadline = 0.0
@@ -23,7 +24,9 @@ class NodePart:
         self._newest: dict[str, int] = {}
         """Maps task ids to the times of the last lines."""
         self._newest_before: Mapping[str, int] = {}
-        """`_newest` at the last call of `resume`. Lines up to these times are duplicates."""
+        """For each task, the time up to which its lines are not wanted after `resume`."""
+        self.was_asked = False
+        """Whether the node has got a request."""
 
     @property
     def tasks(self) -> Mapping[str, str]:
@@ -41,12 +44,13 @@ class NodePart:
         Call this when the node has begun a new session.
         """
         self.round += 1
-        self._newest_before = dict(self._newest)
-        if not self._newest_before:
+        if options.tail > 0 and not self.was_asked:
             return options
-        return replace(
-            options, since=min(self._newest_before.get(task_id, options.since) for task_id in self._services), tail=-1
-        )
+        # A task without lines so far continues where the request has begun, which `tail` cannot express.
+        begin = options.since if options.tail < 0 else max(options.since, self._created_at)
+        self._newest_before = {task_id: self._newest.get(task_id, begin - 1) for task_id in self._services}
+        since = min(self._newest.get(task_id, begin) for task_id in self._services)
+        return replace(options, since=since, tail=-1)
 
     def read(self, request: pb.PublishLogsRequest) -> list[LogLine]:
         """Return the new lines of requested tasks. Ignore the service id and node id in `request`: a node could forge

@@ -215,7 +215,7 @@ class Subscription:
             if task.node_id and task.status.state >= TaskState.ASSIGNED:
                 by_node.setdefault(task.node_id, []).append(task)
         for node_id, node_tasks in by_node.items():
-            part = self._parts.setdefault(node_id, NodePart(node_id))
+            part = self._parts.setdefault(node_id, NodePart(node_id, self._clock.now()))
             new = part.add(node_tasks)
             session = self._sessions.get(node_id)
             if session is not None and new:
@@ -225,6 +225,7 @@ class Subscription:
 
     def _send(self, part: NodePart, session: Session, task_ids: Sequence[str], options: LogOptions) -> None:
         part.over = False
+        part.was_asked = True
         part.deadline = self._now() + self._timeouts.response
         session.subscribe(pb.LogSubscription(id=self.id, task_ids=task_ids, options=encode(options)))
 

@@ -15,6 +15,7 @@ from core.clock import SECOND
 from core.errors import InvalidArgument, Unavailable
 from core.model import LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
 from manager.streams.logbroker.order import MAX_BYTES
+from manager.streams.logbroker.part import NodePart
 from manager.streams.logbroker.subscription import LineBuffer, Timeouts
 from proto import dispatcher_pb2 as pb
 from tests.support.fakes.clock import ManualClock
@@ -282,6 +283,19 @@ async def test_followed_log_continues_at_its_last_line_when_a_node_reconnects() 
             await eventually("the next line is read", lambda: "newer" in reader.texts)
             await publishing
         assert [text for text in reader.texts if "warning" not in text] == ["old", "new", "newer"]
+
+
+def test_task_without_lines_continues_where_a_log_with_a_tail_has_begun() -> None:
+    part = NodePart("n1", created_at=100)
+    part.add([make_task("a", "n1", TaskState.RUNNING), make_task("b", "n1", TaskState.RUNNING)])
+    part.was_asked = True
+    options = replace(FOLLOW, tail=0)
+    assert part.resume(options) == replace(FOLLOW, since=100, tail=-1)
+
+    part.read(pb.PublishLogsRequest(lines=[line("a", "shown", 120)]))
+    assert part.resume(options) == replace(FOLLOW, since=100, tail=-1)
+    again = [line("b", "old", 99), line("b", "missed", 110), line("a", "shown", 120), line("a", "new", 130)]
+    assert [found.data for found in part.read(pb.PublishLogsRequest(lines=again))] == [b"missed\n", b"new\n"]
 
 
 async def test_followed_log_ends_when_the_service_and_its_tasks_are_removed() -> None:

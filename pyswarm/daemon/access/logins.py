@@ -61,15 +61,19 @@ class Sessions:
 
     async def watch(self) -> None:
         """Close the connections of ended tokens and changed rights, until cancelled. This also ends their streams."""
-        confirmed_at = monotonic()
+        unconfirmed = 0.0
         while True:
+            start = monotonic()
             await asyncio.sleep(CHECK_SECONDS)
             with suppress(PyswarmError, TimeoutError):
                 async with asyncio.timeout(2 * CHECK_SECONDS):
                     if self._callers:
                         await self._node.control().read_state()
-                confirmed_at = monotonic()
-            is_cut_off = monotonic() - confirmed_at > NO_LEADER_SECONDS
+                unconfirmed = 0.0
+                start = monotonic()
+            # A stall of this process is no sign that it is cut off.
+            unconfirmed += min(monotonic() - start, 3 * CHECK_SECONDS)
+            is_cut_off = unconfirmed > NO_LEADER_SECONDS
             for transport, caller in tuple(self._callers.items()):
                 if is_cut_off or transport.is_closing() or self._current(caller) != caller:
                     del self._callers[transport]

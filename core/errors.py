@@ -37,6 +37,9 @@ MAY_BE_MADE = "The change may have been made: check before you repeat it"
 KIND_HEADER, SERVICE_HEADER = "Pyswarm-Error-Code", "Pyswarm-Error-Service"
 """The headers of an error response that have `kind` and `service`. The body stays as Docker's clients know it."""
 OUT_OF_SEQUENCE, WRONG_PASSPHRASE = "out-of-sequence", "wrong-passphrase"
+UNKNOWN_OUTCOME = "unknown-outcome"
+RETRY_HEADER = "Retry-After"
+"""An error response has this header if the request has changed nothing, and may soon succeed."""
 
 
 class PyswarmError(Exception):
@@ -177,5 +180,5 @@ class Internal(PyswarmError):
 _KINDS: dict[type, str] = {
     OutOfSequence: OUT_OF_SEQUENCE,
     WrongPassphrase: WRONG_PASSPHRASE,
-    UnknownOutcome: "unknown-outcome",
+    UnknownOutcome: UNKNOWN_OUTCOME,
 }

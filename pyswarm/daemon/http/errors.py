@@ -45,6 +45,8 @@ class ApiError(Exception):
         if self.origin is None:
             return {}
         found = {errors.KIND_HEADER: self.origin.kind, errors.SERVICE_HEADER: quote(self.origin.service)}
+        if isinstance(self.origin, errors.NotLeader | errors.NoQuorum):
+            found[errors.RETRY_HEADER] = "1"
         return {key: value for key, value in found.items() if value}
 
 

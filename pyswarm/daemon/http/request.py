@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 import secrets
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
@@ -10,6 +11,7 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import InvalidArgument, PermissionDenied
+from core.levels import REQUEST_KEY_HEADER
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
@@ -75,6 +77,18 @@ def control(request: web.Request) -> ControlApi:
 def new_request_id() -> bytes:
     """Return a random id, by which the leader recognises retries."""
     return secrets.token_bytes(_REQUEST_ID_BYTES)
+
+
+def request_id_of(request: web.Request, content: bytes) -> bytes:
+    """Return an id by which the leader also recognises the client's retries, if the request has a key.
+
+    The id depends on `content`, so that a client cannot give another object the id of an earlier one.
+    """
+    key = request.headers.get(REQUEST_KEY_HEADER)
+    if not key:
+        return new_request_id()
+    digest = hashlib.sha256(key.encode(errors="replace") + b"\n" + content).digest()
+    return digest[:_REQUEST_ID_BYTES]
 
 
 def flag(request: web.Request, name: str) -> bool:

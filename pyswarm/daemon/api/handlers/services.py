@@ -37,8 +37,8 @@ from pyswarm.daemon.http.request import (
     control,
     filters,
     flag,
-    new_request_id,
     node_of,
+    request_id_of,
     version,
 )
 from pyswarm.daemon.http.response import done, list_response, merge
@@ -74,9 +74,11 @@ def _status(counts: TaskCounts) -> bytes:
 
 async def create(request: web.Request) -> web.Response:
     cluster = control(request)
-    spec = with_credentials(read_service_spec(await read_body(request)), request)
+    body = await read_body(request)
+    spec = with_credentials(read_service_spec(body), request)
     warnings = data_warnings(request, spec, None)
-    service = await rpc(cluster.create_service(spec, new_request_id(), author(request), _is_with_stack(request)))
+    request_id = request_id_of(request, as_json(body))
+    service = await rpc(cluster.create_service(spec, request_id, author(request), _is_with_stack(request)))
     log_change(request, service.spec.name, "create")
     warnings += warnings_about(request, spec, None, service)
     return json_response(api.Created(ID=service.id, **omit_zero(Warnings=warnings)), status=201)

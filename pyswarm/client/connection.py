@@ -2,22 +2,26 @@
 
 import http.client
 import json
+import math
 import os
 import shlex
 import socket
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import suppress
 from io import BufferedReader, BytesIO
 from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, NamedTuple, TypeVar, overload
 from urllib.parse import quote, urlencode
 
 from core.docker.log_frames import END_MARKS_HEADER
-from core.errors import MAY_BE_MADE, FailedPrecondition, InvalidArgument, Unavailable
+from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.levels import FIRST, LEVEL_HEADER
-from pyswarm.client.errors import ApiError, CannotConnect
+from pyswarm.client.errors import ApiError, CannotConnect, ConnectionLost
+from pyswarm.client.failover import Effect, Failover
+from pyswarm.client.retry import RESTART_TIMEOUT, is_temporary
 from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
-from pyswarm.client.unix_http import ResponseCut, UnixConnection
+from pyswarm.client.time_limit import SILENCE, TimeLimit
+from pyswarm.client.unix_http import ResponseCut, UnixConnection, responds
 from pyswarm.common import api
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
 
@@ -27,11 +31,13 @@ if TYPE_CHECKING:
 
 API_VERSION = "v1.44"
 _CHUNK = 65536
+_PING_TIMEOUT = 2.0
 _OTHER_ENGINES = {"Docker": "Docker Engine", "Libpod": "Podman"}
 """Engines that may listen on the socket instead of pyswarm. The keys are their names in the header `Server`."""
 Body = str | BinaryIO | Iterable[bytes] | None
 Query = Mapping[str, object] | None
 Headers = Mapping[str, str] | None
+Parts = Generator[bytes, None, None]
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
@@ -60,7 +66,8 @@ class Client:
     for a password. `timeout` limits each operation on a local socket, in seconds.
 
     Raises CannotConnect if no daemon listens, FailedPrecondition if the socket cannot be used, and ApiError for an
-    error status. Raises Unavailable for a broken connection or a response that is not JSON.
+    error status. Raises Unavailable for a broken connection or a response that is not JSON, and TimedOut at
+    the end of `limit`. pyswarm.client.failover says when a request is repeated.
     """
 
     def __init__(
@@ -80,6 +87,18 @@ class Client:
         self._version = version
         self._timeout = timeout
         self._is_checked = False
+        self.limit = self._tunnel.limit if self._tunnel else TimeLimit()
+        self._failover = Failover(self._tunnel, self.limit)
+
+    def wait_through_outages(self, warn: Callable[[str], None], seconds: float = RESTART_TIMEOUT) -> None:
+        """Repeat requests from now on while the daemon restarts or has no leader, and limit outages to `seconds`."""
+        self._failover.warn = warn
+        self.limit.seconds = seconds
+
+    @property
+    def interruptions(self) -> int:
+        """A number that grows with each lost connection, and each change of the manager."""
+        return self._failover.lost_connections + (self._tunnel.switches if self._tunnel else 0)
 
     @property
     def host(self) -> str:
@@ -133,7 +152,13 @@ class Client:
     def feature_level(self) -> int:
         """Return the daemon's feature level (core.levels). Daemons below level 5 do not report it."""
         self._check_engine()
-        return int(self._fetch("GET", "/_ping")[0].getheader(LEVEL_HEADER, FIRST))
+        return int(self._head_of("GET", "/_ping").getheader(LEVEL_HEADER, FIRST))
+
+    def daemon_time(self) -> float:
+        """Return the time on the daemon's clock, in whole seconds since 1970."""
+        from email.utils import parsedate_to_datetime
+
+        return parsedate_to_datetime(self.header("/_ping", {}, "Date")).timestamp()
 
     def require_level(self, level: int, what: str) -> None:
         """Raise FailedPrecondition if the daemon is too old for `what`."""
@@ -157,41 +182,61 @@ class Client:
     @overload
     def get(self, path: str, query: Query = None, parse: bool = True, headers: Headers = None) -> object: ...
     def get(self, path: str, query: Query = None, parse: bool = True, headers: Headers = None) -> object:
-        return self._call("GET", path, query, None, parse, headers)
+        return self._call("GET", path, query, None, parse, headers, Effect.READ)
 
     def header(self, path: str, query: Mapping[str, object], name: str) -> str:
         """Return a header of the response to a HEAD request; empty if it is missing, as after an error."""
         self._check_engine()
-        return self._fetch("HEAD", self._target(path, query))[0].getheader(name, "")
+        return self._head_of("HEAD", self._target(path, query)).getheader(name, "")
 
     @overload
-    def post(self, path: ApiPath[T], body: object = None, query: Query = None, headers: Headers = None) -> T: ...
+    def post(
+        self,
+        path: ApiPath[T],
+        body: object = None,
+        query: Query = None,
+        headers: Headers = None,
+        *,
+        effect: Effect = ...,
+    ) -> T: ...
     @overload
-    def post(self, path: str, body: object = None, query: Query = None, headers: Headers = None) -> object: ...
-    def post(self, path: str, body: object = None, query: Query = None, headers: Headers = None) -> object:
-        return self._call("POST", path, query, body, True, headers)
+    def post(
+        self, path: str, body: object = None, query: Query = None, headers: Headers = None, *, effect: Effect = ...
+    ) -> object: ...
+    def post(
+        self,
+        path: str,
+        body: object = None,
+        query: Query = None,
+        headers: Headers = None,
+        *,
+        effect: Effect = Effect.CHANGE,
+    ) -> object:
+        return self._call("POST", path, query, body, True, headers, effect)
 
-    def delete(self, path: str, query: Query = None) -> object:
-        return self._call("DELETE", path, query, None, True, None)
+    def delete(self, path: str, query: Query = None, *, effect: Effect = Effect.CHANGE) -> object:
+        return self._call("DELETE", path, query, None, True, None, effect)
 
     def put(self, path: str, chunks: Iterable[bytes], headers: Mapping[str, str], query: Query = None) -> None:
         """Send `chunks` as the body of a PUT request."""
-        self._read("PUT", path, query, chunks, headers)
+        self._read("PUT", path, query, chunks, headers, Effect.UPLOAD)
 
     def upload(self, path: str, file: BinaryIO, query: Mapping[str, object], headers: Mapping[str, str]) -> object:
-        return self._parsed(self._read("POST", path, query, file, headers))
+        return self._parsed(self._read("POST", path, query, file, headers, Effect.UPLOAD))
 
-    def stream(
-        self,
-        path: str,
-        query: Query = None,
-        headers: Headers = None,
-        body: object = None,
-    ) -> Iterator[bytes]:
+    def stream(self, path: str, query: Query = None, headers: Headers = None, body: object = None) -> Iterator[bytes]:
         """Yield the response in parts. The request is a GET, or a POST if it has a `body`."""
-        response = self._send("GET" if body is None else "POST", path, query, *_encoded(body, headers))
-        while chunk := self._do(lambda: response.read1(_CHUNK)):
-            yield chunk
+        yield from self.open_stream(path, query, headers, body)
+
+    def open_stream(self, path: str, query: Query = None, headers: Headers = None, body: object = None) -> Parts:
+        """Like `stream`, but make the request at once. Closing the result closes the connection."""
+        method, effect = ("GET", Effect.READ) if body is None else ("POST", Effect.CHANGE)
+        return self._parts_of(self._send(method, path, query, *_encoded(body, headers), effect))
+
+    def _parts_of(self, response: http.client.HTTPResponse) -> Parts:
+        with response:
+            while chunk := self._do(lambda: response.read1(_CHUNK)):
+                yield chunk
 
     def open_duplex(self, path: str, query: Mapping[str, object]) -> "Duplex":
         """Start a POST request. The caller then sends the body and receives the response at the same time."""
@@ -208,7 +253,7 @@ class Client:
     def upgrade(self, path: str, body: object, headers: Headers = None) -> RawStream:
         """Make a call that turns the connection into a raw stream."""
         headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp", **(headers or {})}
-        response = self._send("POST", path, None, json.dumps(body), headers)
+        response = self._send("POST", path, None, json.dumps(body), headers, Effect.CHANGE)
         reader, response.fp = response.fp, BufferedReader(BytesIO())  # keep `reader` open when `response` is deleted
         writer = socket.socket(fileno=os.dup(reader.fileno()))
         return RawStream(writer, reader, has_end_marks=END_MARKS_HEADER in response.headers)
@@ -226,17 +271,36 @@ class Client:
         body: object,
         parse: bool,
         headers: Headers,
+        effect: Effect,
     ) -> object:
-        response = self._read(method, path, query, *_encoded(body, headers))
+        response = self._read(method, path, query, *_encoded(body, headers), effect)
         return self._parsed(response) if parse and response else None
 
-    def _read(self, method: str, path: str, query: Query, body: Body, headers: Mapping[str, str]) -> bytes:
+    def _read(self, method: str, path: str, query: Query, body: Body, headers: Headers, effect: Effect) -> bytes:
         """Make a call, and return the whole body of its response."""
+
+        def attempt() -> bytes:
+            response, data = self._fetch(method, self._target(path, query), body, headers)
+            self._check_status(response, data)
+            return data
+
         self._check_engine()
-        response, data = self._fetch(method, self._target(path, query), body, headers)
-        if response.status >= 400:
-            raise ApiError(response.status, reason_of(data), response.getheader)
-        return data
+        return self._failover.run(attempt, effect)
+
+    def _head_of(self, method: str, target: str) -> http.client.HTTPResponse:
+        """Return a response of which only the headers count."""
+        response, _ = self._failover.run(lambda: self._fetch(method, target), Effect.READ)
+        return response
+
+    def _check_status(self, response: http.client.HTTPResponse, data: bytes) -> None:
+        """Raise ApiError for an error status. Any response but a temporary error ends an outage."""
+        if response.status < 400:
+            self.limit.note_success()
+            return
+        error = ApiError(response.status, reason_of(data), response.getheader)
+        if not (is_temporary(error) or error.has_unknown_outcome):
+            self.limit.note_success()
+        raise error
 
     def _fetch(
         self, method: str, target: str, body: Body = None, headers: Headers = None
@@ -247,22 +311,29 @@ class Client:
         # After an error, the daemon may close the connection without reading the request's body.
         if self._tunnel is not None and (response.status < 400 or body is None):
             self._tunnel.release(connection)
+        else:
+            connection.close()
         return response, data
 
     def _send(
-        self,
-        method: str,
-        path: str,
-        query: Query,
-        body: Body,
-        headers: Headers = None,
+        self, method: str, path: str, query: Query, body: Body, headers: Headers, effect: Effect
     ) -> http.client.HTTPResponse:
         """Make a call, and return its response before the body is read."""
+
+        def attempt() -> http.client.HTTPResponse:
+            connection = self._connect()
+            response = self._exchange(connection, method, self._target(path, query), body, headers)
+            if connection.sock is not None:
+                connection.sock.close()  # it stays open for the response, until that is closed
+            reason = b""
+            if response.status >= 400:
+                with response:
+                    reason = self._do(response.read)
+            self._check_status(response, reason)
+            return response
+
         self._check_engine()
-        response = self._exchange(self._connect(), method, self._target(path, query), body, headers)
-        if response.status >= 400:
-            raise ApiError(response.status, reason_of(self._do(response.read)), response.getheader)
-        return response
+        return self._failover.run(attempt, effect)
 
     def _target(self, path: str, query: Query) -> str:
         parameters = urlencode({key: shown_parameter(value) for key, value in (query or {}).items()})
@@ -272,7 +343,7 @@ class Client:
         """Raise FailedPrecondition if another engine listens on the socket."""
         if self._is_checked:
             return
-        server = self._fetch("GET", "/_ping")[0].getheader("Server", "")
+        server = self._head_of("GET", "/_ping").getheader("Server", "")
         if name := _OTHER_ENGINES.get(server.partition("/")[0]):
             raise FailedPrecondition(
                 f"{self.host} is the socket of {name}, not of the pyswarm daemon, which listens on "
@@ -291,9 +362,24 @@ class Client:
                 with suppress(OSError):
                     connection.sock.shutdown(socket.SHUT_WR)
 
-        advice = "" if method in ("GET", "PUT") else f". {MAY_BE_MADE}"
-        self._do(send, advice)
-        return self._do(connection.getresponse, advice)
+        connection.on_silence(None if self.limit.seconds == math.inf else self._check_silence)
+        try:
+            self._do(send)
+            return self._do(connection.getresponse)
+        except BaseException:
+            connection.close()
+            raise
+
+    def _check_silence(self, silent_since: float) -> bool:
+        """Raise TimedOut at the end of the limit, unless the daemon responds to a ping, and so is only slow."""
+        if self.limit.seconds_left(silent_since) > SILENCE:
+            return False
+        if responds(self.socket_path, _PING_TIMEOUT):
+            return True
+        if self.limit.seconds_left(silent_since) > 0:
+            return False
+        self.limit.note_failure(silent_since)
+        raise self.limit.error(f"the daemon at {self.host} does not respond")
 
     def _connect(self) -> UnixConnection:
         if self._tunnel is not None:
@@ -323,14 +409,14 @@ class Client:
                 f"the answer from {self.host} is not JSON: check that the pyswarm daemon listens there"
             ) from None
 
-    def _do(self, step: Callable[[], T], advice: str = "") -> T:
-        """If the connection breaks, raise Unavailable with `advice`."""
+    def _do(self, step: Callable[[], T]) -> T:
+        """If the connection breaks, raise ConnectionLost."""
         try:
             return step()
         except (OSError, http.client.HTTPException) as error:
             is_cut = isinstance(error, ResponseCut | ConnectionResetError | http.client.IncompleteRead)
             reason = "the response is incomplete" if is_cut else repr(error)
-            raise Unavailable(f"lost the connection to the daemon at {self.host}: {reason}{advice}") from None
+            raise ConnectionLost(f"lost the connection to the daemon at {self.host}: {reason}") from None
 
 
 @overload

@@ -3,13 +3,23 @@
 from collections.abc import Callable, Sequence
 from typing import TypeVar, TypeVarTuple
 
-from core.errors import KIND_HEADER, OUT_OF_SEQUENCE, SERVICE_HEADER, FailedPrecondition, PyswarmError
+from core.errors import (
+    KIND_HEADER,
+    OUT_OF_SEQUENCE,
+    RETRY_HEADER,
+    SERVICE_HEADER,
+    UNKNOWN_OUTCOME,
+    FailedPrecondition,
+    PyswarmError,
+    Unavailable,
+)
 from pyswarm.client.formatting import with_own_commands
 from pyswarm.client.older_errors import kind_from, service_from
 
 FORBIDDEN = 403
 NOT_FOUND = 404
 UNAVAILABLE = 503
+LEADER_TIMEOUT = 504
 
 DAEMON_PREFIX = "Error response from daemon: "
 
@@ -26,6 +36,10 @@ class ApiError(PyswarmError):
         self.status = status
         self._kind = header(KIND_HEADER) or kind_from(reason)
         self.service = header(SERVICE_HEADER) or service_from(reason)
+        self.invites_retry = header(RETRY_HEADER) is not None
+        """Whether the request has changed nothing, and may soon succeed. Daemons up to 0.4.0 do not say so."""
+        self.follows_unknown_outcome = False
+        """Whether the request was a repetition, and the first one may have made the change."""
 
     @property
     def kind(self) -> str:
@@ -40,6 +54,10 @@ class ApiError(PyswarmError):
         """
         return self.kind == OUT_OF_SEQUENCE
 
+    @property
+    def has_unknown_outcome(self) -> bool:
+        return self.kind == UNKNOWN_OUTCOME or self.status == LEADER_TIMEOUT
+
     def about(self, subject: str) -> str:
         """Return the reason for a text that names `subject` already, such as `service web`."""
         return self.reason.removeprefix(f"{subject}: ")
@@ -52,6 +70,18 @@ def reason_in(error: PyswarmError) -> str:
 
 class CannotConnect(FailedPrecondition):
     """No daemon listens on the socket."""
+
+
+class NoResponse(CannotConnect):
+    """The daemon's host accepts the connection, but the daemon does not respond."""
+
+
+class ConnectionLost(Unavailable):
+    """The connection has ended after the request was sent."""
+
+
+class TimedOut(PyswarmError):
+    """The daemon has been unavailable for longer than the command's time limit."""
 
 
 class OperationFailed(PyswarmError):

@@ -6,6 +6,7 @@ from core.levels import LEVEL_0_5
 from core.settings.releases import Action
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if
+from pyswarm.client.failover import Effect
 from pyswarm.client.older_hazards import hazards_in_client
 from pyswarm.common import api
 
@@ -17,7 +18,7 @@ _UNKNOWN_ROUTE = (NOT_FOUND, FORBIDDEN)
 def hazards_of(client: Client, proposal: api.Proposal) -> list[api.Hazard]:
     """Return the hazards of a change. If the daemon is too old to judge it, return the few that the client finds."""
     try:
-        return client.post(HAZARDS, proposal)
+        return client.post(HAZARDS, proposal, effect=Effect.READ)
     except ApiError as error:
         if not _is_too_old(client, error):
             raise

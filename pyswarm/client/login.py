@@ -43,7 +43,7 @@ async def _exchange(dialer: Dialer) -> api.Login:
     if link.secret.startswith(INVITATION):
         return await dialer.get_token("invitation", {"Invitation": link.secret, "Device": _device()})
     if link.secret:
-        (_, writer), result = await dialer.log_in()
+        (_, writer), result, _ = await dialer.log_in()
         writer.close()
         return result
     token = id_token(audience=str(link))

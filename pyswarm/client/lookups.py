@@ -8,6 +8,7 @@ from core.settings.sidecars import SIDECAR_OF
 from core.settings.stacks import full_name
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import FORBIDDEN, ApiError, OperationFailed
+from pyswarm.client.failover import Effect
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 
@@ -101,7 +102,9 @@ def require_own(client: Client, stack: str, intent: str) -> None:
     if client.is_admin:
         return
     try:
-        client.post(f"{path_to('/pyswarm/stacks', stack)}/releases", {}, {"dryRun": True, "intent": intent})
+        client.post(
+            f"{path_to('/pyswarm/stacks', stack)}/releases", {}, {"dryRun": True, "intent": intent}, effect=Effect.READ
+        )
     except ApiError as error:
         if error.status == FORBIDDEN:  # other errors are about the empty release
             raise

@@ -5,18 +5,26 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from core.errors import PyswarmError, Unavailable
-from pyswarm.client.errors import UNAVAILABLE, ApiError, CannotConnect, OperationFailed, reason_in
+from pyswarm.client.errors import (
+    LEADER_TIMEOUT,
+    UNAVAILABLE,
+    ApiError,
+    CannotConnect,
+    OperationFailed,
+    TimedOut,
+    reason_in,
+)
 
 INTERVAL = 0.2
 """Seconds between two requests."""
 _CHECK_INTERVAL = 1.0
 """Seconds between two checks of `wait_until`, which may run commands through SSH."""
-_TIMEOUT = 30.0
+SHORT_TIMEOUT = 30.0
 """The maximum time for retries, in seconds."""
 RESTART_TIMEOUT = 300.0
 """Seconds that suffice for a restart of the daemon, or a reboot of its host."""
-_QUIET_TIME = 2.0
-_LEADER_TIMEOUT = 504
+QUIET_TIME = 2.0
+"""Seconds after which a command says why it waits."""
 T = TypeVar("T")
 
 
@@ -26,27 +34,36 @@ def with_retries(call: Callable[[], T], advice: str) -> T:
     After that, raise OperationFailed with the last error and `advice`, a sentence about the state of the change.
     Other errors are raised at once.
     """
-    return across_restarts(call, advice, lambda text: None, _TIMEOUT)
+    return across_restarts(call, advice, lambda text: None, SHORT_TIMEOUT)
 
 
 def across_restarts(
     call: Callable[[], T], advice: str, warn: Callable[[str], None], timeout: float = RESTART_TIMEOUT
 ) -> T:
-    """Like `with_retries`, but for `timeout` seconds, and at least 30. After some seconds, `warn` gets the reason."""
+    """Like `with_retries`, but for `timeout` seconds, and at least 30. After some seconds, `warn` gets the reason.
+
+    The client's own time limit ends the retries earlier.
+    """
     begin, has_warned = time.monotonic(), False
     while True:
         try:
             return call()
+        except TimedOut as error:
+            raise OperationFailed(f"{error.message}\n{advice}") from None
         except PyswarmError as error:
             if not is_temporary(error):
                 raise
             waited = time.monotonic() - begin
-            if waited > max(timeout, _TIMEOUT):
+            if waited > max(timeout, SHORT_TIMEOUT):
                 raise OperationFailed(f"{error.message}\n{advice}") from None
-            if waited > _QUIET_TIME and not has_warned:
-                warn(f"Waiting for the daemon: {reason_in(error)}".splitlines()[0])
+            if waited > QUIET_TIME and not has_warned:
+                warn(waiting_note(error))
                 has_warned = True
         time.sleep(INTERVAL)
+
+
+def waiting_note(error: PyswarmError) -> str:
+    return f"Waiting for the daemon: {reason_in(error)}".splitlines()[0]
 
 
 def wait_until(failure: str, why_not: Callable[[], str], timeout: float = RESTART_TIMEOUT, stable: int = 1) -> None:
@@ -72,5 +89,5 @@ def wait_until(failure: str, why_not: Callable[[], str], timeout: float = RESTAR
 def is_temporary(error: PyswarmError) -> bool:
     """Return whether the error may end by itself, as during a restart of the daemon or an election."""
     if isinstance(error, ApiError):
-        return error.status in (UNAVAILABLE, _LEADER_TIMEOUT)
+        return error.status in (UNAVAILABLE, LEADER_TIMEOUT)
     return isinstance(error, CannotConnect | Unavailable)

@@ -2,7 +2,20 @@
 
 import http.client
 import io
+import select
 import socket
+from collections.abc import Callable
+from contextlib import closing, suppress
+from time import monotonic
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer, WriteableBuffer
+
+SilenceCheck = Callable[[float], bool]
+"""Gets the `monotonic` time since which a socket waits. Raises an error to end the wait, or returns whether the
+server has shown that it is alive."""
+_CHECK_INTERVAL = 1.0
 
 
 class ResponseCut(ConnectionError):
@@ -31,6 +44,36 @@ class _Response(http.client.HTTPResponse):
         return data
 
 
+class _Socket(socket.socket):
+    """Calls `check_silence`, if it is set, each second while it waits. A timeout would make the socket unusable."""
+
+    check_silence: SilenceCheck | None = None
+
+    def recv_into(self, buffer: "WriteableBuffer", nbytes: int = 0, flags: int = 0) -> int:
+        self._wait_for(select.POLLIN)
+        return super().recv_into(buffer, nbytes, flags)
+
+    def sendall(self, data: "ReadableBuffer", flags: int = 0, /) -> None:
+        if self.check_silence is None:
+            super().sendall(data, flags)
+            return
+        rest = memoryview(data)
+        while rest:
+            self._wait_for(select.POLLOUT)
+            with suppress(BlockingIOError):
+                rest = rest[self.send(rest, flags | socket.MSG_DONTWAIT) :]
+
+    def _wait_for(self, event: int) -> None:
+        if self.check_silence is None:
+            return
+        poller = select.poll()
+        poller.register(self, event)
+        silent_since = monotonic()
+        while not poller.poll(_CHECK_INTERVAL * 1000):
+            if self.check_silence(silent_since):
+                silent_since = monotonic()
+
+
 class UnixConnection(http.client.HTTPConnection):
     """`timeout` is in seconds, for each operation on the socket."""
 
@@ -41,9 +84,34 @@ class UnixConnection(http.client.HTTPConnection):
         self._path = path
 
     def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        self.sock = _Socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.sock.settimeout(self.timeout)
         self.sock.connect(self._path)
+
+    def on_silence(self, check: SilenceCheck | None) -> None:
+        """Let `check` decide how long the open connection waits for the server."""
+        if isinstance(self.sock, _Socket):
+            self.sock.check_silence = check
+
+    def ping(self, timeout: float | None = None) -> None:
+        """Wait for up to `timeout` seconds for a response. Later requests have no timeout.
+
+        A forwarded socket accepts connections even if no server listens behind it. Raises OSError or HTTPException,
+        and then closes the connection.
+        """
+        try:
+            self._set_timeout(timeout)
+            self.request("GET", "/_ping")
+            self.getresponse().read()
+            self._set_timeout(None)
+        except BaseException:
+            self.close()
+            raise
+
+    def _set_timeout(self, timeout: float | None) -> None:
+        self.timeout = timeout
+        if self.sock is not None:
+            self.sock.settimeout(timeout)
 
     def is_reusable(self) -> bool:
         """Return whether a connection without a timeout is open, and has no unread data."""
@@ -65,19 +133,9 @@ def take_reusable(idle: list[UnixConnection]) -> UnixConnection | None:
     return None
 
 
-def pinged(path: str, timeout: float | None = None) -> UnixConnection | None:
-    """Return a connection on which a server has responded within `timeout` seconds, or None.
-
-    A forwarded socket accepts connections even if no server listens behind it. Later requests have no timeout.
-    """
-    connection = UnixConnection(path, timeout)
-    try:
-        connection.request("GET", "/_ping")
-        connection.getresponse().read()
-    except (OSError, http.client.HTTPException):
-        connection.close()
-        return None
-    connection.timeout = None
-    if connection.sock is not None:
-        connection.sock.settimeout(None)
-    return connection
+def responds(path: str, timeout: float) -> bool:
+    """Return whether a server responds on a new connection within `timeout` seconds."""
+    with closing(UnixConnection(path)) as connection, suppress(OSError, http.client.HTTPException):
+        connection.ping(timeout)
+        return True
+    return False

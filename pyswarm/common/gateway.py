@@ -9,7 +9,7 @@ import ssl
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 
-from core.errors import InvalidArgument, PyswarmError, Unauthenticated, Unavailable
+from core.errors import RETRY_HEADER, InvalidArgument, PyswarmError, Unauthenticated, Unavailable
 from core.transport.hijack import Connection, until_closed
 
 INTERNAL_NAME = "_gateway._pyswarm.internal"
@@ -130,6 +130,8 @@ async def refuse(connection: Connection, error: PyswarmError) -> None:
     status = 401 if isinstance(error, Unauthenticated) else 503
     body = json.dumps({"message": error.message})
     head = f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
+    if status == 503:
+        head += f"\r\n{RETRY_HEADER}: 1"
     with closing(writer), suppress(OSError):
         await reader.read(_MAX_FRAME)  # clients do not expect a response before their request
         writer.write(f"HTTP/1.1 {status} Error\r\n{head}\r\n\r\n{body}".encode())

@@ -32,3 +32,12 @@ def list_at(spec: object, path: Sequence[str]) -> list[object]:
     for key in path:
         spec = spec.get(key) if isinstance(spec, dict) else None
     return spec if isinstance(spec, list) else []
+
+
+def content_of(value: object) -> object:
+    """Return `value` without empty fields and with sorted lists, to compare specs by what they contain."""
+    if isinstance(value, dict):
+        return {key: content for key, item in sorted(value.items()) if (content := content_of(item))}
+    if isinstance(value, list):
+        return sorted(map(content_of, value), key=repr)
+    return value

@@ -9,6 +9,7 @@ from pyswarm.cli.cert.show import CERTIFICATES, names_argument
 from pyswarm.cli.output.printing import print_text, remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.formatting import local_time
@@ -37,7 +38,7 @@ def root(client: Client) -> None:
 )
 @names_argument
 @click.option("-d", "--detach", is_flag=True, help="Exit without waiting for the new certificate.")
-@click.pass_obj
+@pass_waiting_client
 def renew(client: Client, names: tuple[str, ...], detach: bool) -> None:
     def renew_one(name: str) -> None:
         path = path_to(CERTIFICATES, name)

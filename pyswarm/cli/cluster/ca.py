@@ -14,6 +14,7 @@ from core.words import absent_nodes
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import PERIOD
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
 from pyswarm.client.inputs.files import read_text
 from pyswarm.client.retry import INTERVAL, across_restarts
@@ -33,7 +34,7 @@ _FILE = click.Path(path_type=Path)
 @click.option("--cert-expiry", type=PERIOD, help="Validity of node certificates (minimum 1h, default 2160h).")
 @click.option("-d", "--detach", is_flag=True, help="Do not wait until all nodes use the new root certificate.")
 @click.option("-q", "--quiet", is_flag=True, help="Suppress progress output.")
-@click.pass_obj
+@pass_waiting_client
 def authority(client: Client, /, rotate: bool, detach: bool, quiet: bool, **given: FlagValue) -> None:
     current = client.get("/swarm")
     if not rotate:

@@ -6,6 +6,7 @@ from pyswarm.cli.migrate.options import pass_clusters
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import POSITIVE_DURATION
+from pyswarm.cli.waiting import outage_limit
 from pyswarm.client.migration import moving
 from pyswarm.client.migration.clusters import Clusters
 
@@ -31,6 +32,7 @@ _timeout = click.option(
 @_timeout
 @pass_clusters
 def move(clusters: Clusters, stacks: tuple[str, ...], stop_first: tuple[str, ...], one_way: bool, timeout: int) -> None:
+    _limit_outages(clusters, timeout)
     moving.move(clusters, moving.Request(stacks, stop_first, one_way, timeout), Console())
 
 
@@ -40,4 +42,10 @@ def move(clusters: Clusters, stacks: tuple[str, ...], stop_first: tuple[str, ...
 @_timeout
 @pass_clusters
 def back(clusters: Clusters, stacks: tuple[str, ...], stop_first: tuple[str, ...], timeout: int) -> None:
+    _limit_outages(clusters, timeout)
     moving.back(clusters, moving.Request(stacks, stop_first, timeout=timeout), Console())
+
+
+def _limit_outages(clusters: Clusters, timeout: int) -> None:
+    for client in clusters:
+        client.limit.seconds = outage_limit(timeout)

@@ -10,6 +10,7 @@ from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import IntRange, Parsed, parse_count
 from pyswarm.cli.router.acme import acme_changes, acme_options, print_consent
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_waiting import wait_until_converged
 from pyswarm.client.errors import OperationFailed, unless_not_found
@@ -51,7 +52,7 @@ def _parse_replicas(text: str) -> int:
 @acme_options
 @detach_option
 @quiet_progress_option
-@click.pass_obj
+@pass_waiting_client
 def update(client: Client, /, detach: bool, quiet: bool, **given: FlagValue) -> None:
     before = read_router(client)
     changes = _changes(given)

@@ -15,6 +15,7 @@ from pyswarm.cli.service.routes import change_routes
 from pyswarm.cli.service.secrets_configs import remove_references
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.common import api
+from pyswarm.common.json_objects import content_of
 
 _REMOVAL = "_rm"
 """The parameter name of each -rm flag ends with this text."""
@@ -130,27 +131,18 @@ def _port_key(port: api.Port) -> tuple[int, str, str]:
 def unmatched_removals(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> Iterator[str]:
     """Yield a warning for each value of an -rm flag that matches nothing in the service's present `spec`."""
     unset = {flag: () if isinstance(value, tuple) else None for flag, value in given.items()}
-    before = _content(spec)
+    before = content_of(spec)
     for flag, values in given.items():
         for value in values if flag.endswith(_REMOVAL) else ():
             changed = deepcopy(spec)
             change_spec(changed, {**unset, flag: (value,)})
-            if _content(changed) == before:
+            if content_of(changed) == before:
                 yield removed_nothing(f"--{flag.replace('_', '-')}", _shown(value))
 
 
 def removed_nothing(flag: str, value: str) -> str:
     """Return the warning for a value of an -rm flag that matches nothing."""
     return f"{flag} {value} removed nothing: the service does not have it"
-
-
-def _content(value: object) -> object:
-    """Return `value` without empty fields and with sorted lists, to compare specs by what they contain."""
-    if isinstance(value, dict):
-        return {key: content for key, item in value.items() if (content := _content(item))}
-    if isinstance(value, list):
-        return sorted(map(_content, value), key=repr)
-    return value
 
 
 def _shown(value: str | list[api.Port]) -> str:

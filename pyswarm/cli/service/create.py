@@ -22,10 +22,12 @@ from pyswarm.cli.service.routes import ROUTE, change_routes
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.cli.volume.notes import print_plan
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.images import pin_image
-from pyswarm.client.deployment.service_calls import check_known_fields, check_services
+from pyswarm.client.deployment.service_calls import check_known_fields, check_services, send_creation
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.failover import Effect
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.hazards import check_change
 from pyswarm.client.registry_auth import headers_to_store
@@ -82,7 +84,7 @@ def _random_name() -> str:
 @create_lists
 @share_data_option
 @shared_flags
-@click.pass_obj
+@pass_waiting_client
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: FlagValue) -> None:
     name = given["name"] or _random_name()
     spec = service_spec(name, image, arguments, given)
@@ -97,12 +99,15 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: F
     warning = "" if given["no_resolve_image"] else pin_image(client, template, headers)
     check_change(client, {"Services": [spec], "ShareData": given["share_data"]}, print_once)
     if given["dry_run"]:
-        print_explanation(client.post(ApiPath[api.Explanation]("/pyswarm/services/dry-run"), spec), is_dry_run=True)
+        print_explanation(
+            client.post(ApiPath[api.Explanation]("/pyswarm/services/dry-run"), spec, effect=Effect.READ),
+            is_dry_run=True,
+        )
         print_plan(client, [spec])
         check_services(client, [spec], Console())
         return
     offer_consent(client, [spec])
-    created = client.post(ApiPath[api.Created]("/services/create"), spec, headers=headers)
+    created = send_creation(client, spec, headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):
         print_once(text)
     click.echo(created["ID"])

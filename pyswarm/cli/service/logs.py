@@ -2,16 +2,16 @@
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import groupby
-from operator import itemgetter
+from functools import partial
 
 import click
 
-from core.docker.log_frames import STDERR, SYSTEM, FrameParser
+from core.docker.log_frames import STDERR
 from core.levels import LEVEL_0_4
 from core.text import printable
+from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.task_list import Names
 from pyswarm.cli.parsing.commands import F, FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
@@ -19,8 +19,10 @@ from pyswarm.cli.parsing.options import no_resolve_option, no_trunc_option, pars
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import short_id
-from pyswarm.client.log_lines import Details, split
+from pyswarm.client.log_lines import Details, LogLine, split
+from pyswarm.client.log_reading import INCOMPLETE, follow_lines, read_lines
 from pyswarm.client.lookups import no_such_service
+from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 
@@ -79,9 +81,9 @@ def print_logs(
 ) -> None:
     """Print the log at `path` of the API. `given` has the values of `log_flags`. `slots` is the highest slot.
 
-    Raises click.ClickException for an error that ends the log.
+    Raises PyswarmError for an error that ends the log.
     """
-    options = {
+    options: dict[str, object] = {
         "stdout": True,
         "stderr": True,
         "follow": given["follow"],
@@ -93,17 +95,28 @@ def print_logs(
     if given["grep"]:
         client.require_level(LEVEL_0_4, "--grep")
         options["grep"] = "\n".join(given["grep"])
-    prefix = _Prefix(client, len(str(slots)), given)
-    frames = FrameParser()
-    for chunk in client.stream(path, {**options, **(query or {})}):
-        if not is_framed:
+    options |= query or {}
+    if not is_framed:
+        for chunk in client.stream(path, options):
             _write(chunk, is_stderr=False)
-            continue
-        for stream, found in groupby(frames.feed(chunk), itemgetter(0)):
-            lines = [data for _, data in found]
-            if stream == SYSTEM:
-                raise click.ClickException(lines[0].decode(errors="replace").strip())
-            _write(b"".join(lines if given["raw"] else map(prefix.add_to, lines)), stream == STDERR)
+    elif given["follow"]:
+        _follow(client, path, options, _Formatter(client, len(str(slots)), given))
+    else:
+        _print_all(client, path, options, _Formatter(client, len(str(slots)), given))
+
+
+def _print_all(client: Client, path: str, options: Mapping[str, object], formatter: "_Formatter") -> None:
+    for stream, lines in read_lines(client, path, options):
+        if options["details"]:
+            lines = formatter.texts_of([split(line, bool(options["timestamps"])) for line in lines])
+        _write(b"".join(lines), stream == STDERR)
+
+
+def _follow(client: Client, path: str, options: Mapping[str, object], formatter: "_Formatter") -> None:
+    warn = partial(print_text, err=True)
+    for stream, lines in follow_lines(client, path, options, warn):
+        texts = across_restarts(partial(formatter.texts_of, lines), INCOMPLETE, warn)
+        _write(b"".join(texts), stream == STDERR)
 
 
 @dataclass(frozen=True)
@@ -139,9 +152,9 @@ def _write(data: bytes, is_stderr: bool) -> None:
     stream.buffer.flush()
 
 
-class _Prefix:
-    """Prefixes such as `web.1.abc123@node1    | `. Spaces after the node's name make up for slot numbers with
-    fewer than `width` digits.
+class _Formatter:
+    """Adds prefixes such as `web.1.abc123@node1    | `. Spaces after the node's name make up for slot numbers
+    with fewer than `width` digits.
 
     Control characters are escaped in names and details, but not in the task's output, which may contain colours.
     """
@@ -154,15 +167,24 @@ class _Prefix:
         self._prefixes: dict[str, bytes] = {}
         """The prefix for the details of a line. All lines of a task have the same details."""
 
-    def add_to(self, data: bytes) -> bytes:
-        """Return the text of a line from the API with its prefix."""
-        stamp, details, text = split(data, self._given["timestamps"])
-        if details not in self._prefixes:
-            parsed = Details.of(details)
-            extra = f"{parsed.rest} " if self._given["details"] else ""
-            self._prefixes[details] = printable(f"{self._format(parsed)}    | {extra}").encode()
-        line = self._prefixes[details] + text
-        return f"{printable(stamp)} ".encode() + line if stamp else line
+    def texts_of(self, lines: Sequence[LogLine]) -> list[bytes]:
+        """Return the lines as the flags demand. The first line of a task makes requests."""
+        return [self._text_of(line) for line in lines]
+
+    def _text_of(self, line: LogLine) -> bytes:
+        if line.details not in self._prefixes:
+            self._prefixes[line.details] = printable(self._prefix_of(line.details)).encode()
+        text = self._prefixes[line.details] + line.text
+        if self._given["timestamps"] and line.timestamp:
+            return f"{printable(line.timestamp)} ".encode() + text
+        return text
+
+    def _prefix_of(self, details: str) -> str:
+        if self._given["raw"]:
+            return f"{details} " if self._given["details"] else ""
+        parsed = Details.of(details)
+        extra = f"{parsed.rest} " if self._given["details"] else ""
+        return f"{self._format(parsed)}    | {extra}"
 
     def _format(self, details: Details) -> str:
         found = unless_not_found(lambda: self._client.get(path_to("/tasks", details.task_id)))

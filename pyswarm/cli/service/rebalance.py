@@ -12,6 +12,7 @@ from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import COUNT, filters_of
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_waiting import wait_until_done
 from pyswarm.client.errors import fail_if
@@ -30,7 +31,7 @@ from pyswarm.common import api
 )
 @detach_option
 @quiet_progress_option
-@click.pass_obj
+@pass_waiting_client
 def rebalance(
     client: Client,
     services: tuple[str, ...],

@@ -11,6 +11,7 @@ from pyswarm.cli.service.arguments import service_argument, services_argument
 from pyswarm.cli.service.families import check_scalable
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, share_data_option
 from pyswarm.cli.service.waiting import follow_change
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.service_calls import check_update, send_update
 from pyswarm.client.errors import ApiError, fail_if
@@ -25,7 +26,7 @@ from pyswarm.common import api
 )
 @detach_option
 @share_data_option
-@click.pass_obj
+@pass_waiting_client
 def scale(client: Client, targets: tuple[str, ...], detach: bool, share_data: bool) -> None:
     for target in targets:
         name, _, count = target.partition("=")
@@ -77,7 +78,7 @@ def _scale(client: Client, name: str, count: str, share_data: bool) -> api.Servi
 @service_argument
 @detach_option
 @quiet_progress_option
-@click.pass_obj
+@pass_waiting_client
 def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if client.feature_level() < LEVEL_0_3:
@@ -95,7 +96,7 @@ def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
 @detach_option
 @quiet_progress_option
 @click.option("--if-version", type=int, hidden=True, help="Refuse if the service has another version.")
-@click.pass_obj
+@pass_waiting_client
 def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version: int | None) -> None:
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if if_version is not None:

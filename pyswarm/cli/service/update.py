@@ -16,6 +16,7 @@ from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import check_update, send_update
@@ -53,7 +54,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @click.option("--rollback", is_flag=True, help="Rollback to previous specification.")
 @share_data_option
 @shared_flags
-@click.pass_obj
+@pass_waiting_client
 def update(client: Client, /, service: str, **given: FlagValue) -> None:
     if given["rollback"] and any(value for flag, value in given.items() if flag not in _ALLOWED_WITH_ROLLBACK):
         raise click.ClickException("other flags may not be combined with --rollback")

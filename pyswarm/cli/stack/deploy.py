@@ -7,6 +7,7 @@ from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.stack.flags import deploy_options, files_options, options_of, read_stack, stack_argument
 from pyswarm.cli.volume.notes import print_problems_of
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import desired_stack
@@ -26,7 +27,7 @@ _IN_BACKGROUND = (
 @stack_argument
 @files_options
 @deploy_options
-@click.pass_obj
+@pass_waiting_client
 def deploy(client: Client, /, stack: str, **given: FlagValue) -> None:
     options, console = options_of(given), Console(given["quiet"])
     if given["detach"] and options.wait:

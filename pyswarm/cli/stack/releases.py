@@ -10,6 +10,7 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.stack.flags import stack_argument
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import path_of, require_releases, with_cluster_settings
@@ -68,7 +69,7 @@ def _row(release: api.Release) -> Row:
 @stack_argument
 @detach_option
 @quiet_progress_option
-@click.pass_obj
+@pass_waiting_client
 def cancel(client: Client, stack: str, detach: bool, quiet: bool) -> None:
     console = Console(quiet)
     cancel_release(client, stack, with_cluster_settings(client, DeployOptions(wait=not detach), console), console)

@@ -5,6 +5,7 @@ import click
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.stack.flags import complete_stacks
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.removal import remove_stack
 from pyswarm.client.errors import fail_if
@@ -16,7 +17,7 @@ from pyswarm.client.errors import fail_if
 @click.option(
     "--volumes", is_flag=True, help="Also delete the stack's named volumes with their data; no external ones."
 )
-@click.pass_obj
+@pass_waiting_client
 def remove(client: Client, stacks: tuple[str, ...], detach: bool, volumes: bool) -> None:
     if detach and volumes:
         raise click.UsageError("--volumes must wait until the tasks have stopped: leave out --detach")

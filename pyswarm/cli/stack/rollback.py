@@ -8,6 +8,7 @@ from pyswarm.cli.service.flags import detach_option
 from pyswarm.cli.stack.flags import complete_stacks, default_stack, message_option, wait_options
 from pyswarm.cli.stack.plan import show_values_option
 from pyswarm.cli.volume.notes import print_problems_of
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import with_cluster_settings
@@ -24,7 +25,7 @@ from pyswarm.client.lookups import services_by_name
 @detach_option
 @wait_options
 @show_values_option
-@click.pass_obj
+@pass_waiting_client
 def rollback(client: Client, /, stack: str | None, release: int | None, **given: FlagValue) -> None:
     console = Console(given["quiet"])
     options = DeployOptions(

@@ -18,6 +18,7 @@ from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import COMMAND, ENV, ENV_FILE
 from pyswarm.cli.stack.flags import default_stack, files_options, read_stack, source_options
 from pyswarm.cli.task.one_off import OWN_ERROR, run_one_off
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.one_offs import spec_from_files
@@ -48,7 +49,7 @@ _READS_FILES = ("build", "no_cache", "pull", "files", "profiles", "env_files", "
 @click.option("--rm", "-i", "-t", "--no-deps", is_flag=True, hidden=True, expose_value=False)  # Compose's, implied here
 @files_options
 @source_options
-@click.pass_obj
+@pass_waiting_client
 def run(client: Client, /, service: str, arguments: tuple[str, ...], **given: FlagValue) -> int:
     try:
         if client.feature_level() < LEVEL_0_4:

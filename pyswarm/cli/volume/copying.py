@@ -22,6 +22,7 @@ from pyswarm.cli.volume.calls import (
 )
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago, seconds_of
 from pyswarm.client.lookups import resolve_node
@@ -47,7 +48,7 @@ _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", s
 @_to_option(help="The new node (default: a node that can run the tasks).")
 @click.option("--cancel", is_flag=True, help="Cancel the move or restore, or end the warning about its failure.")
 @_detach_option
-@click.pass_obj
+@pass_waiting_client
 def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> None:
     if cancel and node:
         raise click.UsageError("--cancel cannot be used with --to")
@@ -72,7 +73,7 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
 )
 @volume_argument
 @_detach_option
-@click.pass_obj
+@pass_waiting_client
 def backup(client: Client, name: str, detach: bool) -> None:
     started = send(client, name, "backup")
     if detach:
@@ -124,7 +125,7 @@ def backup(client: Client, name: str, detach: bool) -> None:
 @click.option("--alone", is_flag=True, help="Do not restore the volumes that were copied in the same pause.")
 @node_is_off_option
 @_detach_option
-@click.pass_obj
+@pass_waiting_client
 def restore(
     client: Client,
     name: str,

@@ -10,6 +10,7 @@ from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.volume.calls import find_volume, print_problems
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.failover import Effect
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api
@@ -31,7 +32,7 @@ def print_plan(client: Client, specs: Iterable[api.ServiceSpec], err: bool = Fal
     """Print where the volumes of services with these specs are or would be, and the warnings."""
 
     def plan(spec: api.ServiceSpec) -> api.VolumeNotes:
-        return client.post(ApiPath[api.VolumeNotes]("/pyswarm/services/volumes"), spec)
+        return client.post(ApiPath[api.VolumeNotes]("/pyswarm/services/volumes"), spec, effect=Effect.READ)
 
     responses = [unless_not_found(plan, spec) or {} for spec in specs if named_volumes(spec)]
     if lines := dict.fromkeys(line for response in responses for line in response.get("Plan") or ()):

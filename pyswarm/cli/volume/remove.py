@@ -11,6 +11,7 @@ from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import find_volume, volumes_argument
 from pyswarm.cli.volume.progress import removal_report
 from pyswarm.cli.volume.waiting import wait_for_volume
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.hazards import check_change
@@ -28,7 +29,7 @@ from pyswarm.common import api
 @click.option("-f", "--force", is_flag=True, help="Remove a volume even if a node with its data is down.")
 @click.option("--node", default="", metavar="NODE", shell_complete=complete_nodes, help="The node that has the copy.")
 @click.option("--copy", default="", metavar="ID", help="The copy, which `volume inspect --pretty` lists.")
-@click.pass_obj
+@pass_waiting_client
 def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy: str) -> None:
     if bool(node) != bool(copy) or (copy and len(names) > 1):
         raise click.UsageError("to delete a copy, give --node, --copy and one volume")

@@ -12,6 +12,7 @@ from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import LABEL, SECRET_NAME, filters_of, inspect_format_option, listing_flags, mapping
 from pyswarm.cli.volume.calls import TARGETS, complete_targets
 from pyswarm.cli.volume.waiting import run_on_target
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import ago, natural_sort_key
@@ -118,7 +119,7 @@ def inspect(client: Client, references: tuple[str, ...], template: str) -> None:
 
 @command("check", "Read all backups of this cluster and its volumes on a target back, and report any damage.")
 @click.argument("reference", metavar="TARGET", shell_complete=complete_targets)
-@click.pass_obj
+@pass_waiting_client
 def check(client: Client, reference: str) -> None:
     run_on_target(client, reference, "check")
     print_text(f"The backups on {reference} are intact.")

@@ -18,7 +18,7 @@ from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import image_of
-from pyswarm.client.errors import OperationFailed
+from pyswarm.client.errors import OperationFailed, TimedOut
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.building import Building
 from pyswarm.client.images.dockerfile import base_images
@@ -177,6 +177,6 @@ def _failure_of(services: str) -> Iterator[None]:
     try:
         yield
     except PyswarmError as error:
-        if is_temporary(error):
+        if is_temporary(error) or isinstance(error, TimedOut):
             raise
         raise OperationFailed(f"the build for {services} failed: {error.message}\nNo service was changed.") from None

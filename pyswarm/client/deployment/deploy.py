@@ -21,6 +21,7 @@ from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.side_effects import restarted, warn_of_moves, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
+from pyswarm.client.images.upload import across_managers
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.client.retry import across_restarts
@@ -36,8 +37,8 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
     """
     across_restarts(lambda: check_data(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn)
-    before, headers, hints = across_restarts(
-        lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
+    before, headers, hints = across_managers(
+        client, lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
     )
     _warn_of_rights(desired, before, reporter)
     warn_of_overwrites(client, desired, before, options, reporter)

@@ -33,6 +33,7 @@ from pyswarm.client.deployment.routes import check_routes, former_owner, removed
 from pyswarm.client.deployment.safe_defaults import with_safe_defaults
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.failover import Effect
 from pyswarm.client.inputs.families import FAMILIES
 from pyswarm.client.lookups import require_own
 from pyswarm.client.project_files.mounts import Copied
@@ -103,7 +104,9 @@ def desired_stack(
         service["Mode"] = with_kept_count(service, specs.get(service["Name"]))["Mode"]
     _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
-    with refusals_with_lines(stack, name, lambda body: client.post(_CHECK, with_placeholder_ids([body]))):
+    with refusals_with_lines(
+        stack, name, lambda body: client.post(_CHECK, with_placeholder_ids([body]), effect=Effect.READ)
+    ):
         check_services(client, with_placeholder_ids(desired.services), reporter)
     _check_routes(client, desired, existing, options.prune)
     return desired
@@ -183,7 +186,7 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
         definition = Section(table, f"networks.{key}")
         try:
             if body := new.get(object_name(desired.name, key, definition)):
-                client.post("/pyswarm/networks/check", body)
+                client.post("/pyswarm/networks/check", body, effect=Effect.READ)
         except ApiError as error:
             if error.status != NOT_FOUND:  # daemons of earlier versions lack the route
                 definition.fail("", error.reason)

@@ -10,6 +10,7 @@ from pyswarm.client.deployment.releases import with_cluster_settings
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.deployment.supporting_objects import create_objects
+from pyswarm.client.images.upload import across_managers
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.common import api
@@ -25,10 +26,16 @@ def spec_from_files(
     """
     desired = desired_stack(client, stack, stack.deployed_as, options, reporter, intent="run")
     spec = next(spec for spec in desired.services if spec["Name"] == service_name(desired.name, key))
-    builds = StackBuilds(client, desired, with_cluster_settings(client, options, reporter), reporter)
-    builds.run(only=spec["Name"])
-    for archive in desired.copied.archives:
-        store_archive(client, archive, reporter.start_progress(), reporter.warn_once)
+    settings = with_cluster_settings(client, options, reporter)
+
+    def upload() -> StackBuilds:
+        builds = StackBuilds(client, desired, settings, reporter)
+        builds.run(only=spec["Name"])
+        for archive in desired.copied.archives:
+            store_archive(client, archive, reporter.start_progress(), reporter.warn_once)
+        return builds
+
+    builds = across_managers(client, upload, "The command has not run.", reporter.warn)
     headers = prepare_services(
         client, [spec], services_by_name(client, desired.name), builds.services, options, reporter
     )

@@ -36,6 +36,8 @@ def report_outcome(client: Client, stack: str, names: Sequence[str], timeout: in
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     show = reporter.start_progress()
     begin = time.monotonic()
+    if timeout:
+        client.limit.start_countdown()
     advice = f"Check the stack with `pyswarm stack ps {stack}`."
     while True:
         found = across_restarts(lambda: _read(client, names), advice, reporter.warn)

@@ -64,6 +64,8 @@ class ReleaseWait:
         fails no release, such as a missing certificate. This includes the unchanged services among `others`, so that a
         repeated deployment of a broken stack does not succeed.
         """
+        if self._options.timeout:
+            self._client.limit.start_countdown()
         try:
             self._wait(release, others)
         except KeyboardInterrupt:

@@ -16,6 +16,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.errors import ApiError, OperationFailed
+from pyswarm.client.failover import Effect
 from pyswarm.client.retry import across_restarts
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none
@@ -135,9 +136,9 @@ def submit(
     request = {**request, "RequestID": secrets.token_hex(16)}
     query = {"dryRun": True, "intent": intent} if is_dry_run else None
     advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
-    response = across_restarts(
-        lambda: client.post(ApiPath[api.ReleaseResult](path_of(stack, call)), request, query), advice, reporter.warn
-    )
+    path = ApiPath[api.ReleaseResult](path_of(stack, call))
+    effect = Effect.READ if is_dry_run else Effect.GUARDED_CHANGE
+    response = across_restarts(lambda: client.post(path, request, query, effect=effect), advice, reporter.warn)
     for warning in () if is_dry_run else response.get("Warnings") or ():  # `plan` has its own notes
         reporter.warn_once(warning)
     return response

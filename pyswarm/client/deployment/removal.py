@@ -9,7 +9,8 @@ from core.words import pluralize
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.errors import ApiError, unless_not_found
+from pyswarm.client.errors import NOT_FOUND, ApiError, unless_not_found
+from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import Supporting, name_of, objects_of, require_own
 from pyswarm.client.paths import folders_used_by
@@ -79,9 +80,10 @@ def remove_objects(
     for name in sorted(names, key=lambda name: (name in sidecars, name)):
         reporter.info(f"Removing {noun} {name}")
         try:
-            client.delete(f"/{collection}/{names[name]}")
+            client.delete(f"/{collection}/{names[name]}", effect=Effect.GUARDED_CHANGE)
         except ApiError as error:
-            errors.append(f"Failed to remove {noun}: {error.message}")
+            if not (error.status == NOT_FOUND and error.follows_unknown_outcome):
+                errors.append(f"Failed to remove {noun}: {error.message}")
     return errors
 
 

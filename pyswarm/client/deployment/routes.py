@@ -6,6 +6,7 @@ from core.settings.routes import route_fields, valid_routes
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.failover import Effect
 from pyswarm.common import api
 
 
@@ -24,7 +25,9 @@ def check_routes(
         return
     used = {name for spec in specs for route in valid_routes(spec.get("Labels") or {}) for name in route.all_secrets}
     body = {"Services": specs, "Removed": removed, "Secrets": [item for item in secrets if item["Name"] in used]}
-    unless_not_found(lambda: client.post("/pyswarm/routes/check", body))  # `check_known_fields` refuses earlier daemons
+    unless_not_found(
+        lambda: client.post("/pyswarm/routes/check", body, effect=Effect.READ)
+    )  # `check_known_fields` refuses earlier daemons
 
 
 def removed_routes(current: Iterable[api.ServiceSpec], desired: Iterable[api.ServiceSpec]) -> dict[str, str]:

@@ -1,15 +1,19 @@
 """The API calls that check and update services, including the fields that only pyswarm has."""
 
+import secrets
 from collections.abc import Mapping, Sequence
 
-from core.errors import FailedPrecondition
-from core.levels import COMPLETE_SPEC_HEADER, LEVEL_0_3
+from core.errors import FailedPrecondition, UnknownOutcome
+from core.levels import COMPLETE_SPEC_HEADER, LEVEL_0_3, REQUEST_KEY_HEADER
 from core.settings import routes
-from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.errors import ApiError
+from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
 from pyswarm.client.inputs.families import WORKLOADS
 from pyswarm.common import api
+from pyswarm.common.json_objects import content_of
 
 _NEWER_FIELDS = {
     "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": LEVEL_0_3,
@@ -61,7 +65,7 @@ def _values(value: object, keys: Sequence[str]) -> list[object]:
 def check_services(client: Client, specs: Sequence[api.ServiceSpec], reporter: Reporter) -> None:
     """Let a manager check the specs, and report its warnings. Raises InvalidArgument for an invalid spec."""
     path = ApiPath[api.Warnings | None]("/pyswarm/services/check")  # daemons of earlier versions send no body
-    response = client.post(path, specs)
+    response = client.post(path, specs, effect=Effect.READ)
     for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(f"WARNING: {warning}")
 
@@ -75,6 +79,15 @@ def check_update(
         check_change(client, {"Services": [spec], "ShareData": share_data or rollback}, reporter.warn_once)
 
 
+def send_creation(client: Client, spec: api.ServiceSpec, headers: Mapping[str, str]) -> api.Created:
+    """Create a service. After a lost response, the request's key lets the daemon return the same service.
+
+    Daemons up to 0.4.0 ignore the key, and refuse the repetition because the name is in use.
+    """
+    headers = {**headers, REQUEST_KEY_HEADER: secrets.token_hex(16)}
+    return client.post(ApiPath[api.Created]("/services/create"), spec, headers=headers, effect=Effect.GUARDED_CHANGE)
+
+
 def send_update(
     client: Client,
     current: api.Service,
@@ -84,13 +97,31 @@ def send_update(
 ) -> None:
     """Send an update of the service `current` to the daemon. Report the daemon's warnings.
 
-    Raises ApiError, also if another client has updated the service since `current` was read.
+    Raises ApiError, also if another client has updated the service since `current` was read. Raises UnknownOutcome
+    if a response was lost, and the service's spec does not show that the update was made.
     """
     query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
     check_known_fields(client, current["Spec"])
     headers = {**(headers or {}), COMPLETE_SPEC_HEADER: "1"}
-    response = client.post(
-        ApiPath[api.Warnings | None](f"/services/{current['ID']}/update"), current["Spec"], query, headers
-    )
+    path = ApiPath[api.Warnings | None](f"/services/{current['ID']}/update")
+    try:
+        response = client.post(path, current["Spec"], query, headers, effect=Effect.GUARDED_CHANGE)
+    except ApiError as error:
+        if not (error.is_out_of_sequence and error.follows_unknown_outcome):
+            raise
+        _check_update_was_made(client, current, rollback)
+        return
     for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(warning)
+
+
+def _check_update_was_made(client: Client, sent: api.Service, rollback: bool) -> None:
+    """Raise UnknownOutcome unless the service has the spec that the update should give it."""
+    wanted = sent.get("PreviousSpec") if rollback else sent["Spec"]
+    stored = client.get(path_to("/services", sent["ID"]), {"insertDefaults": False})["Spec"]
+    if content_of(stored) != content_of(wanted):
+        name = stored["Name"]
+        raise UnknownOutcome(
+            f"the response to the update of {name} was lost, and the service has changed meanwhile. The update may "
+            f"have been made: check `pyswarm service history {name}` before you repeat it"
+        )

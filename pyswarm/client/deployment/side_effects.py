@@ -9,6 +9,7 @@ from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.outages import outage_of_restart, outages_of_moves, outages_of_networks
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import hazards_of, report
 from pyswarm.client.lookups import filters_for, network_names, services_by_name, specs_of
 from pyswarm.client.stopping import is_job
@@ -40,7 +41,7 @@ def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, api.
 def compare(client: Client, noun: str, body: api.SecretSpec) -> api.Comparison:
     """Compare the data of `body` with the cluster's secret or config. Daemons of version 0.3.0 return no `ID`."""
     path = path_to(files_path(noun), body["Name"])
-    return client.post(ApiPath[api.Comparison](f"/pyswarm{path}/compare"), {"Data": body["Data"]})
+    return client.post(ApiPath[api.Comparison](f"/pyswarm{path}/compare"), {"Data": body["Data"]}, effect=Effect.READ)
 
 
 def warn_of_side_effects(

@@ -41,6 +41,8 @@ def wait_for_services(
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     show = reporter.start_progress()
     begin = time.monotonic()
+    if timeout:
+        client.limit.start_countdown()
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm stack ps {stack}`."
 
     failure_timeout = FAILURE_TIMEOUT if timeout is None else math.inf

@@ -4,19 +4,23 @@ import asyncio
 import json
 import ssl
 from collections.abc import Collection, Mapping
+from time import monotonic
 from typing import NamedTuple
 
 from core.errors import PyswarmError, Unauthenticated, Unavailable
 from core.transport.hijack import Connection
 from pyswarm.client.errors import CannotConnect
+from pyswarm.client.time_limit import SILENCE
 from pyswarm.common import api
 from pyswarm.common.gateway import INTERNAL_NAME, PROTOCOL, Link, digest_of, exchange, keep_alive
 
-_TIMEOUT = 10.0
+_LOGIN_TIMEOUT = 30.0
+_PROBE_PAUSE = 0.5
 _HEAD_START = 0.25
 """Seconds before the next address is tried too."""
 _OWN_HEAD_START = 3.0
 """The same after a first success. Uploads and commands of `exec` are known only to the manager that has got them."""
+_CONNECT = "GET /connect"
 _HOST = f"Host: {INTERNAL_NAME}\r\n"
 
 
@@ -24,6 +28,14 @@ class _Response(NamedTuple):
     connection: Connection
     """It is still open."""
     body: bytes
+    address: str
+
+
+class LoggedIn(NamedTuple):
+    connection: Connection
+    """It leads to the daemon, and its data has frames."""
+    login: api.Login
+    address: str
 
 
 class Dialer:
@@ -37,22 +49,49 @@ class Dialer:
         self.root = root
         self.addresses = list(dict.fromkeys((*link.addresses, link.host)))
         """The one that has worked last comes first."""
+        self.switches = 0
+        """How often another address has become the first."""
         self._head_start = _HEAD_START
         self._context: ssl.SSLContext | None = None
 
-    async def log_in(self) -> tuple[Connection, api.Login]:
-        """Return a connection to the daemon with the link's token. Its data has frames."""
-        headers = f"{_HOST}Connection: Upgrade\r\nUpgrade: {PROTOCOL}\r\nAuthorization: Bearer {self.link.secret}\r\n"
-        connection, response = await self._call_any("GET /connect", headers)
-        return connection, json.loads(response)
+    async def log_in(self, timeout: float = SILENCE) -> LoggedIn:
+        """Return a connection with the link's token. Each address has `timeout` seconds."""
+        response = await self._call_any(_CONNECT, self._login_headers(), timeout)
+        return LoggedIn(response.connection, json.loads(response.body), response.address)
+
+    async def is_silent(self, address: str) -> bool:
+        """Return whether logins at the address get no response for SILENCE seconds. A refusal is a response.
+
+        It tries more than once, because TCP waits ever longer before it repeats a lost packet.
+        """
+        left = SILENCE
+        while left > 0:
+            start = monotonic()
+            timeout = min(left, SILENCE / 2)
+            try:
+                response = await self._call(address, _CONNECT, self._login_headers(), timeout)
+            except (PyswarmError, ConnectionError):
+                return False
+            except OSError:
+                await asyncio.sleep(_PROBE_PAUSE)
+                left -= min(monotonic() - start, timeout)  # this process may have been suspended
+            else:
+                _close(response.connection)
+                return False
+        return True
+
+    def avoid(self, address: str) -> None:
+        """Try this address last from now on."""
+        self.addresses.sort(key=lambda other: other == address)
+        self.switches += 1
 
     async def get_token(self, kind: str, body: Mapping[str, str]) -> api.Login:
         """Exchange an invitation or an ID token. This works once, so only one manager gets the request."""
         # A harmless call finds a manager that responds.
-        connection, _ = await self._call_any("GET /root.pem", _HOST)
+        connection = (await self._call_any("GET /root.pem", _HOST, SILENCE)).connection
         headers = f"{_HOST}Content-Type: application/json\r\n"
         try:
-            async with asyncio.timeout(3 * _TIMEOUT):
+            async with asyncio.timeout(_LOGIN_TIMEOUT):
                 response = await exchange(connection, f"POST /login/{kind}", headers, json.dumps(body).encode())
         except OSError as error:
             raise Unavailable(f"lost the connection to {self.link}: {_reason(error)}") from None
@@ -60,7 +99,10 @@ class Dialer:
         login: api.Login = json.loads(response)
         return login
 
-    async def _call_any(self, call: str, headers: str) -> _Response:
+    def _login_headers(self) -> str:
+        return f"{_HOST}Connection: Upgrade\r\nUpgrade: {PROTOCOL}\r\nAuthorization: Bearer {self.link.secret}\r\n"
+
+    async def _call_any(self, call: str, headers: str, timeout: float) -> _Response:
         """Return the first successful response. Each address gets a head start before the next one is tried too."""
         waiting = list(self.addresses)
         failures: list[str] = []
@@ -69,7 +111,7 @@ class Dialer:
             while waiting or running:
                 if waiting:
                     address = waiting.pop(0)
-                    task = asyncio.create_task(self._call(address, call, headers))
+                    task = asyncio.create_task(self._call(address, call, headers, timeout))
                     running[task] = address
                 pause = self._head_start if waiting else None
                 done, _ = await asyncio.wait(running, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
@@ -91,17 +133,19 @@ class Dialer:
 
     def _prefer(self, address: str) -> None:
         """Try this address first from now on."""
+        if address != self.addresses[0]:
+            self.switches += 1
         self.addresses.sort(key=lambda other: other != address)
         self._head_start = _OWN_HEAD_START
 
-    async def _call(self, address: str, call: str, headers: str) -> _Response:
-        async with asyncio.timeout(_TIMEOUT):
+    async def _call(self, address: str, call: str, headers: str, timeout: float) -> _Response:
+        async with asyncio.timeout(timeout):
             if self._context is None:
                 root = self.root or await self._fetch_root(address)
                 self._context = _trusting(root)
             connection = await self._connect(address, self._context)
             body = await exchange(connection, call, headers)
-            return _Response(connection, body)
+            return _Response(connection, body, address)
 
     async def _fetch_root(self, address: str) -> str:
         """Fetch the root over a connection that is not verified, and check its digest instead."""

@@ -4,13 +4,15 @@ import asyncio
 import threading
 from collections.abc import Callable, Coroutine
 from tempfile import TemporaryDirectory
+from time import monotonic
 from typing import TypeVar
 
 from core.errors import PyswarmError
 from core.transport.hijack import Connection
-from pyswarm.client.gateway.dialer import Dialer
+from pyswarm.client.gateway.dialer import Dialer, LoggedIn
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.session import private_folder
+from pyswarm.client.time_limit import PROBE_INTERVAL, SILENCE, TimeLimit
 from pyswarm.client.unix_http import UnixConnection, take_reusable
 from pyswarm.common import api
 from pyswarm.common.gateway import join, refuse
@@ -21,13 +23,17 @@ T = TypeVar("T")
 class GatewayTunnel:
     """Logs in at its first use, and then calls `on_login`. Each local connection gets one to the gateway.
 
+    A manager that stays silent counts as lost, and its connections are broken.
+
     Threads may share a tunnel. It has a thread of its own for the copying.
     """
 
     addresses: tuple[SshAddress, ...] = ()
+    can_fail_over = True
 
     def __init__(self, dialer: Dialer, on_login: Callable[[api.Login], None] = lambda login: None) -> None:
         self.address = dialer.link
+        self.limit = TimeLimit()
         self._dialer = dialer
         self._on_login = on_login
         self._lock = threading.RLock()
@@ -35,6 +41,13 @@ class GatewayTunnel:
         self._folder: TemporaryDirectory[str] | None = None
         self._idle: list[UnixConnection] = []
         self._serving: set[asyncio.Task[None]] = set()
+        self._open: dict[str, set[asyncio.StreamWriter]] = {}
+        """The connections to each address that is being watched."""
+
+    @property
+    def switches(self) -> int:
+        """How often the tunnel has gone on with another address."""
+        return self._dialer.switches
 
     @property
     def login(self) -> api.Login:
@@ -45,7 +58,9 @@ class GatewayTunnel:
         """Log in if necessary, and return the local socket's path. Raises CannotConnect and Unauthenticated."""
         with self._lock:
             if self._folder is None:
-                first, self._login = self._run(self._dialer.log_in())
+                timeout = min(self.limit.seconds_left(monotonic()), SILENCE)
+                first = self._run(self._dialer.log_in(timeout))
+                self._login = first.login
                 self._folder = private_folder()
                 path = _socket_in(self._folder)
                 self._server = self._run(self._listen(path, spare=[first]))
@@ -63,10 +78,14 @@ class GatewayTunnel:
         with self._lock:
             self._idle.append(connection)
 
+    def check_manager(self) -> None:
+        """Close the kept connections. A new one leads to a manager that has a quorum."""
+        with self._lock:
+            self._close_idle()
+
     def close(self) -> None:
         with self._lock:
-            while self._idle:
-                self._idle.pop().close()
+            self._close_idle()
             if self._folder is not None:
                 self._run(self._stop())
                 self._folder.cleanup()
@@ -74,6 +93,10 @@ class GatewayTunnel:
                 self._loop.call_soon_threadsafe(self._loop.stop)
             self._folder = None
             self._loop = None
+
+    def _close_idle(self) -> None:
+        while self._idle:
+            self._idle.pop().close()
 
     def _run(self, work: Coroutine[None, None, T]) -> T:
         if self._loop is None:
@@ -87,7 +110,7 @@ class GatewayTunnel:
         connection.connect()
         return connection
 
-    async def _listen(self, path: str, spare: list[Connection]) -> asyncio.Server:
+    async def _listen(self, path: str, spare: list[LoggedIn]) -> asyncio.Server:
         """Serve the local socket. The connections in `spare` are logged in already, and are used first."""
 
         async def serve(local: Connection) -> None:
@@ -95,18 +118,45 @@ class GatewayTunnel:
                 if spare:
                     remote = spare.pop()
                 else:
-                    remote, _ = await self._dialer.log_in()
+                    remote = await self._dialer.log_in()
             except PyswarmError as error:
                 await refuse(local, error)
             else:
-                await join(local, remote)
+                await self._join(local, remote)
 
         def start(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            task = asyncio.create_task(serve((reader, writer)))
-            self._serving.add(task)
-            task.add_done_callback(self._serving.discard)
+            self._start(serve((reader, writer)))
 
         return await asyncio.start_unix_server(start, path)
+
+    def _start(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(work)
+        self._serving.add(task)
+        task.add_done_callback(self._serving.discard)
+
+    async def _join(self, local: Connection, remote: LoggedIn) -> None:
+        if remote.address not in self._open:
+            self._open[remote.address] = set()
+            self._start(self._watch(remote.address))
+        writers = self._open[remote.address]
+        _, writer = remote.connection
+        writers.add(writer)
+        try:
+            await join(local, remote.connection)
+        finally:
+            writers.remove(writer)
+
+    async def _watch(self, address: str) -> None:
+        """Break the connections to the address if its daemon stays silent. End when it has no connections."""
+        writers = self._open[address]
+        await asyncio.sleep(PROBE_INTERVAL)
+        while writers:
+            if await self._dialer.is_silent(address):
+                self._dialer.avoid(address)
+                for writer in writers:
+                    writer.transport.abort()
+            await asyncio.sleep(PROBE_INTERVAL)
+        del self._open[address]
 
     async def _stop(self) -> None:
         self._server.close()

@@ -5,12 +5,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from itertools import chain
 from pathlib import Path
+from typing import TypeVar
 
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.levels import LEVEL_0_3, LEVEL_0_4
 from core.units import format_size
 from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.errors import TimedOut
+from pyswarm.client.failover import Effect
 from pyswarm.client.progress.report import Line
+from pyswarm.client.retry import across_restarts
 from pyswarm.common import api
 from pyswarm.common.builds.push_endpoint import StoredSize
 from pyswarm.common.builds.ticker import ticking
@@ -24,6 +28,25 @@ _SAMPLE = 1 << 16
 Blobs = Mapping[str, Path | bytes]
 """The contents of blobs, by their digests."""
 Progress = Callable[[Sequence[Line]], None]
+T = TypeVar("T")
+
+
+def across_managers(client: Client, upload: Callable[[], T], advice: str, warn: Callable[[str], None]) -> T:
+    """Like `across_restarts`, but also repeat `upload` after any error that follows a lost connection or manager.
+
+    Only the manager that has received a blob has it, until its image is stored.
+    """
+
+    def attempt() -> T:
+        interruptions = client.interruptions
+        try:
+            return upload()
+        except PyswarmError as error:
+            if client.interruptions == interruptions or isinstance(error, TimedOut):
+                raise
+            raise Unavailable(error.message) from None
+
+    return across_restarts(attempt, advice, warn)
 
 
 def check_daemon(client: Client) -> None:
@@ -69,9 +92,11 @@ def stored_sizes(client: Client) -> StoredSize | None:
     """Return a function that asks the daemon for a blob's size; None if the daemon is too old for that."""
     if client.feature_level() < LEVEL_0_4:
         return None
-    return lambda digest: client.post(ApiPath[api.MissingBlobs](f"{BLOBS}/missing"), {"Digests": [digest]})[
-        "Sizes"
-    ].get(digest)
+    return lambda digest: _ask_for_missing(client, BLOBS, [digest])["Sizes"].get(digest)
+
+
+def _ask_for_missing(client: Client, store: str, digests: Sequence[str]) -> api.MissingBlobs:
+    return client.post(ApiPath[api.MissingBlobs](f"{store}/missing"), {"Digests": digests}, effect=Effect.READ)
 
 
 def send_blobs(client: Client, blobs: Blobs, label: str, progress: Progress) -> None:
@@ -90,7 +115,7 @@ def send_missing(
 ) -> None:
     """Send the blobs that are missing at the API's path `store`. `sizes` and `read` take a blob's digest."""
     check_daemon(client)
-    missing = client.post(ApiPath[api.MissingBlobs](f"{store}/missing"), {"Digests": list(sizes)})["Missing"]
+    missing = _ask_for_missing(client, store, list(sizes))["Missing"]
     sent, total = 0, sum(sizes[digest] for digest in missing)
     share = f"{format_size(total)} of {format_size(sum(sizes.values()))}"
 

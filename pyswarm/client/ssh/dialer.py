@@ -8,27 +8,30 @@ from contextlib import suppress
 from pathlib import Path
 
 from pyswarm.client.errors import CannotConnect
+from pyswarm.client.ssh.failures import no_response
 from pyswarm.client.ssh.session import Session, SharedLogin
 
 _NOT_FOUND = 127
 """The exit code of a shell for an unknown command."""
-_TIMEOUT = 20.0
-"""In seconds."""
 
 
 class Dialer:
     """Listens on `path`, and runs `pyswarm system dial-stdio` for each connection.
 
-    Raises CannotConnect if this command does not reach the daemon.
+    Raises CannotConnect if this command does not reach the daemon within `timeout` seconds.
     """
 
-    def __init__(self, session: Session | SharedLogin, path: str) -> None:
+    def __init__(self, session: Session | SharedLogin, path: str, timeout: float) -> None:
         dial = ("pyswarm", "--host", f"unix://{session.address.socket}", "system", "dial-stdio")
         self._command = session.command(shlex.join(dial))
         self._path = path
         self.is_at_limit = False
         """Whether the server has refused the last connection, because too many are open (MaxSessions)."""
-        if problem := self._problem():
+        try:
+            problem = self._problem(timeout)
+        except subprocess.TimeoutExpired:
+            raise no_response(session.address, timeout) from None
+        if problem:
             raise CannotConnect(f"cannot use the daemon on {session.address.login}: {problem}")
         Path(path).unlink(missing_ok=True)
         self._listener = socket.socket(socket.AF_UNIX)
@@ -46,12 +49,9 @@ class Dialer:
             self._thread.join()
         self._listener.close()
 
-    def _problem(self) -> str:
+    def _problem(self, timeout: float) -> str:
         """Run the command without input, and return why it fails, if it does."""
-        try:
-            done = subprocess.run(self._command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT)
-        except subprocess.TimeoutExpired:
-            return f"it has not responded within {_TIMEOUT:.0f} s"
+        done = subprocess.run(self._command, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout)
         output = (done.stderr or done.stdout).decode(errors="replace").strip()
         if done.returncode == _NOT_FOUND:
             return "pyswarm is not installed there. To create a cluster on the host, use `pyswarm init --ssh`."

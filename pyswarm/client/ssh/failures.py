@@ -1,5 +1,6 @@
-"""Explains why `ssh` could not log in."""
+"""Explains why `ssh` could not log in, or reach the daemon."""
 
+from pyswarm.client.errors import NoResponse
 from pyswarm.client.ssh.address import SshAddress
 
 _ADVICE = {
@@ -17,6 +18,10 @@ _ADVICE = {
     "timed out": "Check that the host is on, and that no firewall blocks SSH.",
     "No route to host": "Check that the host is on.",
 }
+
+
+def no_response(address: SshAddress, seconds: float) -> NoResponse:
+    return NoResponse(f"cannot use the daemon on {address.login}: it has not responded within {seconds:.0f} s")
 
 
 def login_failure(address: SshAddress, output: str) -> str:

@@ -19,6 +19,9 @@ import pytest
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.errors import ApiError
+from pyswarm.client.ssh import watchdog
+from pyswarm.client.ssh.address import parse_address
+from pyswarm.client.ssh.tunnel import Tunnel
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import JoinRequest
@@ -26,6 +29,7 @@ from tests.support.commands.pyswarm_cli import on_a_terminal
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.lab.cluster import PYSWARM, ignoring_errors
 from tests.support.ports import free_port
+from tests.support.servers.cutting_relay import CuttingRelay
 from tests.support.system.ssh import GROUP, MEMBER, OTHER_USER, PASSWORD, Laptop
 from tests.support.waiting import eventually, wait_for
 
@@ -353,6 +357,37 @@ async def test_client_continues_after_a_restart_of_the_daemon_without_a_second_l
         await hosts.start_daemon("m1")
         assert await asyncio.to_thread(client.is_up)
     assert hosts.sshd["m1"].logins == 1
+
+
+@pytest.mark.nightly
+@both_ways
+async def test_context_leaves_a_host_whose_daemon_is_silent(hosts, folder, monkeypatch, setting):
+    monkeypatch.setenv("PATH", hosts.laptop.environment["PATH"])
+    monkeypatch.setattr(watchdog, "SILENCE", 3)
+    first, second = await hosts.add("m1", setting), await hosts.add("m2", setting)
+    addresses = [parse_address(first.replace("m1.sock", "relay.sock")), parse_address(second)]
+    with closing(CuttingRelay(f"{folder}/relay.sock", f"{folder}/m1.sock")) as relay:
+        with closing(Client(Tunnel(addresses))) as client:
+            await asyncio.to_thread(client.get, "/nodes")
+            assert "@m1" in client.host
+            relay.stall()
+            await asyncio.to_thread(client.get, "/nodes")
+            assert client.host == second
+        with closing(Client(Tunnel(addresses))) as later:
+            await asyncio.to_thread(later.get, "/nodes")
+            assert later.host == second
+
+
+@pytest.mark.nightly
+async def test_context_waits_for_a_stalled_daemon_if_no_other_host_works(hosts, folder):
+    stalled = (await hosts.add("m1")).replace("m1.sock", "relay.sock")
+    await hosts.run("context", "create", "shop", stalled, "ssh://off")
+    with closing(CuttingRelay(f"{folder}/relay.sock", f"{folder}/m1.sock")) as relay:
+        relay.stall()
+        listing = asyncio.create_task(hosts.run("--context", "shop", "node", "ls"))
+        await eventually("the second login", lambda: hosts.sshd["m1"].logins == 2)
+        relay.resume()
+        assert "Leader" in (await listing).stdout
 
 
 async def test_limit_of_sessions_is_explained(hosts, monkeypatch):

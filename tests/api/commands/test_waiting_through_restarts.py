@@ -53,7 +53,7 @@ async def test_deploy_says_that_it_waits_for_the_daemon_and_then_succeeds(node, 
 async def test_each_request_for_a_service_outlasts_the_short_limit(
     cluster, pyswarm, socket_path, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(retry, "_TIMEOUT", 0)
+    monkeypatch.setattr(retry, "SHORT_TIMEOUT", 0)
     (tmp_path / "shop.yml").write_text(FILE % "node.role==manager")
     await pyswarm(*DEPLOY, str(tmp_path / "shop.yml"), "--detach", "shop")
     client = Interrupted(socket_path)

@@ -263,8 +263,8 @@ async def test_rollback_happens_once_if_its_response_is_lost(shop: Shop, socket_
     lost = []
 
     class LosesResponse(Client):
-        def post(self, path, body=None, query=None, headers=None):
-            response = super().post(path, body, query, headers)
+        def post(self, path, body=None, query=None, headers=None, **named):
+            response = super().post(path, body, query, headers, **named)
             if path.endswith("/rollback") and not (query or lost):
                 lost.append(path)
                 raise ApiError(503, "the leader has changed")

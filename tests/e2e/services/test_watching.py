@@ -139,14 +139,7 @@ def test_LOG_01_log_is_sorted_and_names_a_frozen_host(talking: Cluster) -> None:
 
 
 def test_LOG_02_followed_log_includes_new_tasks(cluster: Cluster) -> None:
-    assert any(follow_new_tasks(cluster, f"late-{attempt}") for attempt in range(5))
-
-
-def follow_new_tasks(cluster: Cluster, service: str) -> bool:
-    """Return whether the lines of all tasks are shown.
-
-    The log ends early if a new leader is elected. The test then tries again.
-    """
+    service = "late"
     follower = cluster.follower()
     talk = ("busybox", "sh", "-c", "echo I am $HOSTNAME; exec sleep 1000")
     flags = (*HOST_NETWORK, "--hostname", "{{.Node.Hostname}}")
@@ -156,15 +149,12 @@ def follow_new_tasks(cluster: Cluster, service: str) -> bool:
         def shown() -> list[str]:
             return sorted(line for line in output.lines if line.startswith("I am "))
 
-        def was_interrupted() -> bool:
-            return any("; try again" in line for line in output.lines)
-
-        wait_for("the line of the first task is shown", lambda: len(shown()) == 1 or was_interrupted())
+        wait_for("the line of the first task is shown", lambda: len(shown()) == 1)
         cluster.pyswarm("m1", "service", "scale", f"{service}=3")
-        wait_for("the lines of all three tasks are shown", lambda: len(shown()) == 3 or was_interrupted())
+        wait_for("the lines of all three tasks are shown", lambda: len(shown()) == 3)
         found = shown()
     cluster.pyswarm("m1", "service", "rm", service)
-    return len(set(found)) == 3
+    assert len(set(found)) == 3
 
 
 def test_exec_runs_a_command_in_a_tasks_container(talking: Cluster) -> None:

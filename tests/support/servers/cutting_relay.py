@@ -1,4 +1,7 @@
-"""A relay that drops a connection after a number of bytes, as a load balancer does at its restart."""
+"""A relay that drops a connection after a number of bytes, as a load balancer does at its restart.
+
+It can also stall, and lose the response to a request.
+"""
 
 import socket
 import threading
@@ -17,9 +20,30 @@ class CuttingRelay:
         self._limit = None
         self._passed = Counter()
         self._has_cut = False
+        self._flows = threading.Event()
+        self._flows.set()
+        self._marker = None
+        self._losing = set()
+        self.on_loss = lambda: None
         threading.Thread(target=self._accept, daemon=True).start()
 
+    def stall(self):
+        """Accept connections, but pass nothing on until `resume`."""
+        self._flows.clear()
+
+    def resume(self):
+        self._flows.set()
+
+    def lose_response_to(self, marker):
+        """Cut the next connection that sends `marker` when its response arrives. Call `on_loss` before that."""
+        self._marker = marker
+
+    @property
+    def has_seen_marker(self):
+        return self._marker is None
+
     def close(self):
+        self.resume()
         self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
 
@@ -52,6 +76,14 @@ class CuttingRelay:
     def _copy(self, source, target):
         with suppress(OSError):
             while data := source.recv(1 << 16):
+                self._flows.wait()
+                if self._marker is not None and self._marker in data:
+                    self._marker = None
+                    self._losing.add(target)
+                if source in self._losing:
+                    self.on_loss()
+                    target.shutdown(socket.SHUT_RDWR)
+                    return
                 limit = self._limit
                 if limit is not None and self._passed[source] + len(data) > limit:
                     self._has_cut = True
@@ -61,5 +93,6 @@ class CuttingRelay:
                     return
                 self._passed[source] += len(data)
                 target.sendall(data)
+        self._flows.wait()
         with suppress(OSError):
             target.shutdown(socket.SHUT_WR)

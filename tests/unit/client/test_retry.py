@@ -13,7 +13,7 @@ def no_pause(monkeypatch):
 
 
 def test_error_about_a_missing_daemon_ends_with_the_given_advice(monkeypatch):
-    monkeypatch.setattr(retry, "_TIMEOUT", 0.05)
+    monkeypatch.setattr(retry, "SHORT_TIMEOUT", 0.05)
     with pytest.raises(OperationFailed) as failed:
         with_retries(lambda: Client("unix:///nowhere/none.sock").get("/services"), "The update continues.")
     assert failed.value.message.startswith("Cannot connect to the pyswarm daemon at unix:///nowhere/none.sock.")
@@ -47,8 +47,8 @@ def test_call_is_retried_if_the_leader_does_not_respond_in_time():
 
 
 def test_long_outage_is_reported_once_and_outlasts_the_short_limit(monkeypatch):
-    monkeypatch.setattr(retry, "_TIMEOUT", 0)
-    monkeypatch.setattr(retry, "_QUIET_TIME", 0)
+    monkeypatch.setattr(retry, "SHORT_TIMEOUT", 0)
+    monkeypatch.setattr(retry, "QUIET_TIME", 0)
     no_leader, warnings = ApiError(503, "the cluster has no leader\nmore"), []
     assert across_restarts(answering(no_leader, no_leader, "service"), "", warnings.append) == "service"
     assert warnings == ["Waiting for the daemon: the cluster has no leader"]

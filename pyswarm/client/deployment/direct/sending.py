@@ -5,11 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from core.levels import WITH_STACK_HEADER
 from core.settings.canary import valid_canary
-from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.groups import groups_to_send
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import has_routes
-from pyswarm.client.deployment.service_calls import send_update
+from pyswarm.client.deployment.service_calls import send_creation, send_update
 from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.workloads import with_kept_count
@@ -69,7 +69,7 @@ def send_services(
 
 
 def _create(client: Client, service: api.ServiceSpec, headers: Headers, reporter: Reporter) -> None:
-    response = client.post(ApiPath[api.Created]("/services/create"), service, headers=headers)
+    response = send_creation(client, service, headers)
     for warning in response.get("Warnings") or ():
         reporter.warn_once(warning)
 

@@ -1,7 +1,8 @@
 """`node update`, `promote` and `demote`."""
 
-import math
+import time
 from collections.abc import Callable
+from functools import partial
 
 import click
 
@@ -13,15 +14,17 @@ from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import LABEL, Choice, mapping
 from pyswarm.cli.volume.notes import print_left_behind
 from pyswarm.cli.volume.waiting import wait_for_drain
+from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import ApiError
 from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import resolve_node
-from pyswarm.client.retry import wait_until
+from pyswarm.client.retry import across_restarts, wait_until
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api
 
 _ATTEMPTS = 10
+_JOB_INTERVAL = 1.0
 _DRAIN_TIMEOUT = 900.0
 """Seconds. A replacement may have to pull its image and start slowly, and a migration must end."""
 
@@ -36,7 +39,7 @@ _DRAIN_TIMEOUT = 900.0
     "--move-volumes", is_flag=True, help="With --availability drain: move the node's volumes to other nodes, and wait."
 )
 @click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting until the volumes have moved.")
-@click.pass_obj
+@pass_waiting_client
 def update(
     client: Client,
     reference: str,
@@ -102,21 +105,26 @@ def demote(client: Client, references: tuple[str, ...]) -> None:
 
 def wait_until_empty(client: Client, node_id: str, report: Callable[[str], None]) -> None:
     """Wait until a drained node runs no task. Jobs may take any time. Raises OperationFailed for other tasks."""
+    client.wait_through_outages(report)
     reported: set[str] = set()
-
-    def why_busy_with_jobs() -> str:
-        names = sorted(_name_of(client, task) for task in _running_tasks(client, node_id) if "JobIteration" in task)
-        if new := [name for name in names if name not in reported]:
+    while jobs := across_restarts(partial(_running_jobs, client, node_id), "The node stays drained.", report):
+        if new := sorted(jobs - reported):
             report(f"waiting for the end of {', '.join(new)}. To stop a job, use `pyswarm service rm`")
-            reported.update(new)
-        return ", ".join(names)
+        reported |= jobs
+        time.sleep(_JOB_INTERVAL)
+    wait_until("the drain has not ended", partial(_why_not_empty, client, node_id), timeout=_DRAIN_TIMEOUT)
 
-    def why_not_empty() -> str:
-        names = sorted({_name_of(client, task) for task in _running_tasks(client, node_id)})
-        return f"the node still runs {', '.join(names)}: see `pyswarm service explain {names[0]}`" if names else ""
 
-    wait_until("jobs still run", why_busy_with_jobs, timeout=math.inf)
-    wait_until("the drain has not ended", why_not_empty, timeout=_DRAIN_TIMEOUT)
+def _running_jobs(client: Client, node_id: str) -> set[str]:
+    return _service_names(client, [task for task in _running_tasks(client, node_id) if "JobIteration" in task])
+
+
+def _why_not_empty(client: Client, node_id: str) -> str:
+    tasks = _running_tasks(client, node_id)
+    if not tasks:
+        return ""
+    names = ", ".join(sorted(_service_names(client, tasks))) or "tasks of removed services"
+    return f"the node still runs {names}: see `pyswarm explain`"
 
 
 def _running_tasks(client: Client, node_id: str) -> list[api.Task]:
@@ -124,8 +132,10 @@ def _running_tasks(client: Client, node_id: str) -> list[api.Task]:
     return [task for task in tasks if task["Status"]["State"] in ("starting", "running")]
 
 
-def _name_of(client: Client, task: api.Task) -> str:
-    return client.get(path_to("/services", task["ServiceID"]))["Spec"]["Name"]
+def _service_names(client: Client, tasks: list[api.Task]) -> set[str]:
+    service_ids = {task["ServiceID"] for task in tasks}
+    services = client.get("/services") if tasks else []
+    return {service["Spec"]["Name"] for service in services if service["ID"] in service_ids}
 
 
 def read_node(client: Client, reference: str) -> api.Node:

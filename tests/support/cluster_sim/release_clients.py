@@ -16,7 +16,7 @@ from core.settings.service import settings_of
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
 from manager.queries.nodes import is_lost
-from manager.queries.releases import is_past_watch, newest_release, services_of
+from manager.queries.releases import is_past_watch, newest_release, releases_of, services_of
 from manager.routing.router_state import RouterTable
 from manager.state.store import Commit, EventKind, Store
 from tests.support.cluster_sim.log_rules import is_live
@@ -109,7 +109,9 @@ class ClientRules:
             return not owners or any(owner.spec.replicas != 0 for owner in owners)
         if address in services:
             return services[address].spec.replicas != 0
-        release = newest_release(self._store, "shop")
+        release, *earlier = releases_of(self._store, "shop")
+        if earlier and is_past_watch(earlier[0]) and address in (item.name for item in earlier[0].removed):
+            return False  # a new deployment has completed the previous release
         is_announced = any(member.name == address and member.conflict for member in release.services)
         return not (is_announced or is_past_watch(release) or release.state == State.REVERTING)
 

@@ -1,6 +1,6 @@
 """Decides which tasks get requests from routers, and on which ports."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from core.model import PortConfig, Service, Task
 from core.model.router_messages import RouteServer
@@ -14,9 +14,10 @@ from manager.state.store import View
 
 
 class ServiceServers:
-    """The servers of one spec version of a service."""
+    """The servers of one spec version of a service. `selects` chooses other tasks than those that get requests."""
 
-    def __init__(self, routes: Sequence[Route]) -> None:
+    def __init__(self, routes: Sequence[Route], selects: Callable[[View, Task, Service], bool] | None = None) -> None:
+        self._selects = selects or _gets_requests
         self.routes = tuple(routes)
         self.servers: dict[str, RouteServer] = {}
         """The keys are task ids."""
@@ -26,7 +27,7 @@ class ServiceServers:
     def update(self, view: View, service: Service, task_id: str) -> bool:
         """Add the task if it is running, healthy and reachable, or else remove it. Return whether this is a change."""
         task, old = view.task(task_id), self.servers.pop(task_id, None)
-        if task is not None and _gets_requests(view, task, service) and (address := route_address(view, task)):
+        if task is not None and self._selects(view, task, service) and (address := route_address(view, task)):
             has_share = task.is_canary and not is_switching(service)
             self.servers[task_id] = RouteServer(task_id, address, has_share, self._ports_of(view, task, service))
         return self.servers.get(task_id) != old

@@ -770,6 +770,30 @@ class RouteServer(_message.Message):
 Global___RouteServer: _TypeAlias = RouteServer  # noqa: Y015
 
 @_typing.final
+class Fallback(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTES_FIELD_NUMBER: _builtins.int
+    SERVERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
+    @_builtins.property
+    def servers(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteServer]: ...
+    def __init__(
+        self,
+        *,
+        routes: _abc.Iterable[Global___Route] | None = ...,
+        servers: _abc.Iterable[Global___RouteServer] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Fallback: _TypeAlias = Fallback  # noqa: Y015
+
+@_typing.final
 class RoutedService(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -799,6 +823,7 @@ class RoutedService(_message.Message):
     SERVERS_FIELD_NUMBER: _builtins.int
     CANARY_SHARE_FIELD_NUMBER: _builtins.int
     PASSWORDS_FIELD_NUMBER: _builtins.int
+    FALLBACK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     canary_share: _builtins.int
@@ -808,6 +833,8 @@ class RoutedService(_message.Message):
     def servers(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteServer]: ...
     @_builtins.property
     def passwords(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def fallback(self) -> Global___Fallback: ...
     def __init__(
         self,
         *,
@@ -817,10 +844,11 @@ class RoutedService(_message.Message):
         servers: _abc.Iterable[Global___RouteServer] | None = ...,
         canary_share: _builtins.int = ...,
         passwords: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        fallback: Global___Fallback | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["fallback", b"fallback"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "id", b"id", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "fallback", b"fallback", "id", b"id", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -40,6 +40,15 @@ class RouteServer:
 
 
 @dataclass(frozen=True, slots=True)
+class Fallback:
+    """The tasks of a release's other version. They get the requests for assets to which the servers respond 404."""
+
+    routes: tuple[Route, ...] = ()
+    """In a rename, another service of the stack serves the routes with these keys."""
+    servers: tuple[RouteServer, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class RoutedService:
     id: str = ""
     name: str = ""
@@ -50,6 +59,8 @@ class RoutedService:
     """The percentage of requests for all canary servers together."""
     passwords: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Maps the routes' `password` to htpasswd lines. A route without an entry accepts no one."""
+    fallback: Fallback | None = None
+    """Routers of version 0.4.0 and earlier ignore it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,13 +55,11 @@ class RouteClaims:
         return self.services_of(contested) | ({service.id} if owners else set()), set(owners)
 
     def served(self, service_id: str) -> tuple[Route, ...]:
-        found: dict[str, Route] = {}
-        for route, claim in self._services.get(service_id, {}).items():
-            if all(self._owner(host) == claim.owner for host in route.hosts):
-                first = next(other for other in self._claims[route.key] if other.owner == claim.owner)
-                if first.service_id == service_id:
-                    found.setdefault(route.key, route)
-        return tuple(found.values())
+        return tuple(route for route, server_id in self._owned(service_id) if server_id == service_id)
+
+    def served_by_others(self, service_id: str) -> tuple[Route, ...]:
+        """Return the service's routes for whose keys another service of its stack gets the requests."""
+        return tuple(route for route, server_id in self._owned(service_id) if server_id != service_id)
 
     def tls_of(self, host: str) -> str:
         """Return the `tls` value with which the owner's routes serve the host."""
@@ -71,6 +69,15 @@ class RouteClaims:
     def services_of(self, names: Iterable[str]) -> set[str]:
         """Return the ids of the services that claim one of these host names or route keys."""
         return {claim.service_id for name in names for claim in self._claims.get(name, ())}
+
+    def _owned(self, service_id: str) -> Iterable[tuple[Route, str]]:
+        """Return the service's routes whose host names its stack has, each with the id of the service that gets it."""
+        found: dict[str, tuple[Route, str]] = {}
+        for route, claim in self._services.get(service_id, {}).items():
+            if all(self._owner(host) == claim.owner for host in route.hosts):
+                first = next(other for other in self._claims[route.key] if other.owner == claim.owner)
+                found.setdefault(route.key, (route, first.service_id))
+        return found.values()
 
     def _owner(self, host: str) -> str:
         return self._claims[host][0].owner if host in self._claims else ""

@@ -4,16 +4,18 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from core.codec import encode
-from core.model import Certificate, Gateway, Node, NodeState, Router, Secret, Service, Task, TaskState
+from core.model import Certificate, Gateway, Node, NodeState, Release, Router, Secret, Service, Task, TaskState
 from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings
 from core.settings.canary import share_of
 from core.settings.passwords import closed_for_earlier_routers
 from core.settings.routes import is_router
 from manager.networks.change_log import Log
-from manager.queries.clients import has_switched
+from manager.queries.clients import has_switched, is_switching
+from manager.queries.releases import services_of
 from manager.queries.sidecars import main_task_of
 from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
+from manager.routing.fallbacks import as_message, fallback_servers
 from manager.routing.passwords import valid_passwords
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import router_of
@@ -48,7 +50,9 @@ class RouterTable:
         self._settings = _settings_of(view)
         self._claims = RouteClaims()
         self._routed: dict[str, ServiceServers] = {}
-        """The keys are the ids of the services with routes."""
+        """The keys are the ids of the services that serve routes or are their fallback."""
+        self._fallbacks: dict[str, ServiceServers] = {}
+        """Has some of the keys of `_routed`."""
         self._services: Log[RoutedService] = Log()
         self._names: dict[str, str] = {}
         """Maps hosts to the names of their Certificate objects."""
@@ -137,6 +141,9 @@ class RouterTable:
         elif isinstance(item, Node):
             if is_deleted or (isinstance(old, Node) and _reach_of(old) != _reach_of(item)):
                 outdated.tasks.update((task.id, task.service_id) for task in view.tasks_of_node(item.id))
+        elif isinstance(item, Release):
+            if not isinstance(old, Release) or old.state != item.state:
+                outdated.specs.update(one.id for one in services_of(view, item.stack).values() if one.is_passive)
         elif isinstance(item, Secret):
             outdated.services.update(self._services_with_passwords())
         elif isinstance(item, Certificate):
@@ -175,21 +182,40 @@ class RouterTable:
                 del self.routers[task.node_id]
 
     def _update_servers(self, view: View, outdated: _Outdated) -> list[str]:
-        """Update the routes and the servers. Return the ids of the tasks that are no longer servers."""
+        """Update the routes and the servers. Return the ids of the tasks that are no longer servers or fallbacks."""
         withdrawn: set[str] = set()
         for service_id in outdated.specs:
             outdated.services.add(service_id)
-            if old := self._routed.pop(service_id, None):
-                withdrawn.update(old.servers)
-            if routes := self._claims.served(service_id):
-                self._routed[service_id] = ServiceServers(routes)
+            withdrawn.update(task_id for table in self._tables(service_id) for task_id in table.servers)
+            self._replace_tables(view, service_id)
+            if service_id in self._routed:
                 outdated.tasks.update((task.id, service_id) for task in view.tasks_of_service(service_id))
         for task_id, service_id in outdated.tasks.items():
-            service, found = view.service(service_id), self._routed.get(service_id)
-            if service is not None and found is not None and found.update(view, service, task_id):
+            service = view.service(service_id)
+            if service is None:
+                continue
+            tables = self._tables(service_id)
+            changed = [table for table in tables if table.update(view, service, task_id)]
+            if changed:
                 outdated.services.add(service_id)
-                (withdrawn.discard if task_id in found.servers else withdrawn.add)(task_id)
+                is_used = any(task_id in table.servers for table in tables)
+                (withdrawn.discard if is_used else withdrawn.add)(task_id)
         return sorted(withdrawn)
+
+    def _tables(self, service_id: str) -> list[ServiceServers]:
+        return [tables[service_id] for tables in (self._routed, self._fallbacks) if service_id in tables]
+
+    def _replace_tables(self, view: View, service_id: str) -> None:
+        """Give the service empty tables for its servers and its fallback, as far as it needs them."""
+        self._routed.pop(service_id, None)
+        self._fallbacks.pop(service_id, None)
+        service = view.service(service_id)
+        fallback = fallback_servers(view, service, self._claims) if service is not None else None
+        routes = self._claims.served(service_id)
+        if routes or fallback is not None:
+            self._routed[service_id] = ServiceServers(routes)
+        if fallback is not None:
+            self._fallbacks[service_id] = fallback
 
     def _update_service(self, view: View, service_id: str, version: int) -> None:
         routed, service = None, view.service(service_id)
@@ -199,7 +225,9 @@ class RouterTable:
                 tuple(map(closed_for_earlier_routers, found.routes)),
                 valid_passwords(view, found.routes),
             )
-            routed = RoutedService(service_id, service.spec.name, routes, servers, share_of(service), passwords)
+            fallback = as_message(self._fallbacks.get(service_id))
+            name = service.spec.name
+            routed = RoutedService(service_id, name, routes, servers, share_of(service), passwords, fallback)
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)
             self._changed(version)
@@ -240,7 +268,9 @@ def _changes_servers(event: Event, service: Service) -> bool:
     old = event.old
     if not isinstance(old, Service):
         return True
-    return old.spec_version != service.spec_version or old.is_passive != service.is_passive or has_switched(event)
+    if old.spec_version != service.spec_version or old.is_passive != service.is_passive:
+        return True
+    return is_switching(old) != is_switching(service) or has_switched(event)
 
 
 def _settings_of(view: View) -> RouterSettings:

@@ -11,7 +11,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings, RouterState, RouteServer
+from core.model.router_messages import (
+    Fallback,
+    RouteCertificate,
+    RoutedService,
+    RouterSettings,
+    RouterState,
+    RouteServer,
+)
 from core.model.routes import Route
 from tests.support.data.passwords import BCRYPT
 from tests.support.servers.haproxy import PATH
@@ -62,6 +69,7 @@ SERVERS = st.builds(
 )
 PEMS = texts("-----BEGIN CERTIFICATE-----\nAA\n\nBB\n-----END CERTIFICATE-----\n\nshutdown frontend routes\n")
 USERS = st.dictionaries(st.just("users"), texts(f"ana:{BCRYPT}"))
+FALLBACKS = st.none() | st.builds(Fallback, tuples(ROUTES), tuples(SERVERS))
 STATES = st.builds(
     RouterState,
     settings=st.builds(
@@ -74,7 +82,14 @@ STATES = st.builds(
     ),
     services=tuples(
         st.builds(
-            RoutedService, texts("id"), texts("web"), tuples(ROUTES), tuples(SERVERS), st.integers(-5, 105), USERS
+            RoutedService,
+            texts("id"),
+            texts("web"),
+            tuples(ROUTES),
+            tuples(SERVERS),
+            st.integers(-5, 105),
+            USERS,
+            FALLBACKS,
         )
     ),
     certificates=tuples(st.builds(RouteCertificate, texts("id"), tuples(HOSTS), PEMS.map(str.encode))),
@@ -88,6 +103,7 @@ ENTRY = (
     rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: {BACKEND}"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"
     rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?\|[0-9a-f]*"
+    rf"\|({BACKEND})?"
 )
 
 
@@ -138,9 +154,14 @@ def check_files(state: RouterState) -> None:
 
 def check_commands(state: RouterState) -> None:
     empty, layout = layout_of(RouterState(), {}), layout_of(state, {})
-    commands = [*config.starting_commands(empty, layout, ()), *config.stopping_commands(layout, empty)]
+    commands = [
+        *config.adding_commands(layout, ()),
+        *config.switching_commands(empty, layout),
+        *config.switching_commands(layout, empty),
+    ]
     server = rf"route\d+/{NAME}"
-    assert unexpected(commands, rf"add server {server} {OPTIONS}|(enable health|(en|dis)able server) {server}") == []
+    with_values = rf"add server {server} {OPTIONS}|set weight {server} \d+"
+    assert unexpected(commands, rf"{with_values}|(enable health|(en|dis)able server) {server}") == []
     for entry in certificates.entries_of(state).values():
         assert unexpected([entry.filters], rf"{HOST}( !{HOST})*") == []
         assert unexpected(lines_of(entry.text()), r"-----[A-Z ]+-----|[A-Za-z0-9+/=]+") == []
@@ -164,9 +185,8 @@ def test_no_special_character_in_any_field_adds_anything():
         )
         servers = (RouteServer(f"a{insert}b", "10.0.0.1"), RouteServer("task", f"10.0.0.2{insert}"))
         options = RouterSettings(trusted_proxies=(f"fe80::1%a{insert}b",), acme_thumbprint=f"a{insert}b")
-        state = RouterState(
-            1, options, (RoutedService("id", "web", routes, servers),), (RouteCertificate("id", (host,), b""),)
-        )
+        web = RoutedService("id", "web", routes, servers, fallback=Fallback(routes, servers))
+        state = RouterState(1, options, (web,), (RouteCertificate("id", (host,), b""),))
         check_files(state)
         check_commands(state)
 

@@ -35,8 +35,8 @@ PURE_MODULES = {
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths pressure"
     " releases clients data handover team_fields team_references team_rules teams",
-    "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
-    " router_state servers settings switch traffic",
+    "manager/routing": "canary canary_checks canary_status claims fallbacks feed image ports router_commands"
+    " router_keeper router_state servers settings switch traffic",
     "manager/routing/certificates": "findings",
     "manager/routing/certificates/acme": "addresses failure validation",
     "manager/scheduler": "*",

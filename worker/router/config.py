@@ -123,6 +123,25 @@ backend second-pass
   server https unix@{SOCKET_FOLDER}/https send-proxy-v2
 """
 
+# HAProxy can repeat a request after a 404 only on another server of the same backend. So while a route has a fallback,
+# a request for an asset passes the frontend again, and after a 404 once more, through a listener that selects the
+# fallback. If that responds with an error, a page or data, the path is no asset, and the client gets 404 after all.
+_ASSETS = """\
+backend assets-{scheme}
+  balance first
+  retries 1
+  retry-on 404
+  option http-server-close
+  http-request set-log-level silent
+  http-request unset-var(txn.attributes)
+  acl from_fallback srv_id 2
+  acl is_document res.hdr(content-type) -m reg -i html|json
+  http-response allow if !from_fallback || {{ status 404 }} || {{ status 200 206 304 }} !is_document
+  http-response return status 404 content-type text/plain string "Not found.\\n"
+  server active unix@{folder}/{scheme} id 1 send-proxy-v2
+  server fallback unix@{folder}/{scheme}-fallback id 2 send-proxy-v2
+"""
+
 # The listeners' names are the URL schemes. `tcp-ut` exempts clients from the container's low tcp_retries2.
 # 2.6 also closes without a response if it cannot send a body, so a small one is sent together with the headers. The
 # wait precedes all decisions, because the worker may begin to stop during it.
@@ -144,6 +163,8 @@ frontend routes
   bind "$HTTPS_PROXIED" name https tcp-ut 5m {_TLS} accept-proxy
   bind unix@{SOCKET_FOLDER}/http name http id 101 mode 600 accept-proxy
   bind unix@{SOCKET_FOLDER}/https name https id 102 mode 600 accept-proxy
+  bind unix@{SOCKET_FOLDER}/http-fallback name http id 103 mode 600 accept-proxy
+  bind unix@{SOCKET_FOLDER}/https-fallback name https id 104 mode 600 accept-proxy
   acl replaced var(proc.replaced) -m found
   acl needs_tls var(req.route),field(2,|) -m len gt 0
   acl has_allow_list var(req.route),field(3,|) -m len gt 0
@@ -151,8 +172,10 @@ frontend routes
   acl has_paths var(req.route),field(5,|) -m len gt 0
   acl redirects var(req.route),field(6,|) -m len gt 0
   acl has_password var(req.route),field(7,|) -m len gt 0
+  acl has_fallback var(req.route),field(8,|) -m len gt 0
   acl is_secure var(txn.scheme) -m str https
-  acl is_second_pass so_id 101 102
+  acl is_second_pass so_id 101:104
+  acl is_fallback_pass so_id 103 104
   http-request wait-for-body time 1h if {{ req.hdr_val(content-length) 1:{_SMALL_BODY} }}
   http-request allow if {{ stopping }} replaced !is_second_pass
   http-request set-var(txn.scheme) so_name
@@ -205,10 +228,20 @@ _NEW_LOGIN = """\
   http-request track-sc0 var(req.login) table logins if has_password
 """
 
+# Images count only in the folders of bundlers, because elsewhere they may be uploads that the new version hides.
+_ASSET_PATHS = (
+    r"^[^;]*\.(js|mjs|css|wasm|woff|woff2|ttf|otf)$",
+    r"^[^;]*/(assets|static|build|dist|packs|_astro|_nuxt|_app)/[^;%]*\.(svg|png|jpg|jpeg|gif|webp|avif|ico)$",
+)
+
 # A stopping worker no longer accepts a second pass, and gRPC would lose its trailers there.
 _FORWARDING = f"""\
   http-request set-var(txn.backend) var(req.route),field(1,|)
-  http-request set-var-fmt(txn.attributes) "Path=%[var(req.route),field(4,|)]; HttpOnly" if is_sticky
+  acl is_asset path -m reg '{_ASSET_PATHS[0]}' '{_ASSET_PATHS[1]}'
+  http-request set-var-fmt(txn.backend) assets-%[so_name]/http1/all \
+if has_fallback METH_GET is_asset !is_second_pass !{{ stopping }}
+  http-request set-var(txn.backend) var(req.route),field(8,|) if is_fallback_pass has_fallback
+  http-request set-var-fmt(txn.attributes) "Path=%[var(req.route),field(4,|)]; HttpOnly" if is_sticky !is_fallback_pass
   http-request set-var(txn.attributes) var(txn.attributes),concat('"; Secure"') if is_secure
   http-request set-var(txn.server) \
 req.fhdr(cookie),regsub('"^(.*?; *)??{COOKIE}="',),field(1,;) if is_sticky
@@ -262,6 +295,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         _PROCESS,
         f"defaults\n{defaults}",
         _SECOND_PASS,
+        *(_ASSETS.format(scheme=scheme, folder=SOCKET_FOLDER) for scheme in ("http", "https")),
         _LOGINS,
         _lines(_user_lists(layout)),
         _LISTENERS,
@@ -292,25 +326,25 @@ def needs_reload(old: Layout, new: Layout, capacity: int, known: Collection[tupl
     return old.settings != new.settings or len(new.backends) > capacity or has_leftovers
 
 
-def starting_commands(old: Layout, new: Layout, known: Collection[tuple[int, str]]) -> Iterator[str]:
-    """Yield the commands that add servers and change weights."""
+def adding_commands(layout: Layout, known: Collection[tuple[int, str]]) -> Iterator[str]:
+    """Yield the commands that add the servers that are not `known`. They get no requests yet."""
+    for key, server in layout.servers.items():
+        if key not in known:
+            yield f"add server {_server_path(key)} {_server_options(server)}"
+            yield f"enable health {_server_path(key)}"
+
+
+def switching_commands(old: Layout, new: Layout) -> Iterator[str]:
+    """Yield the commands that give the requests to the servers of `new`. Removed servers only finish their requests."""
     for key, server in new.servers.items():
         before = old.servers.get(key)
-        if before is not None and before.weight == server.weight:
-            continue
-        name = _server_path(key)
-        if key in known:
-            yield f"set weight {name} {server.weight}"
-        else:
-            yield f"add server {name} {_server_options(server)}"
-            yield f"enable health {name}"
+        if before is None or before.weight != server.weight:
+            yield f"set weight {_server_path(key)} {server.weight}"
         if before is None:
-            yield f"enable server {name}"
-
-
-def stopping_commands(old: Layout, new: Layout) -> Iterator[str]:
-    """Yield the commands after which removed servers only finish their requests."""
-    return (f"disable server {_server_path(key)}" for key in old.servers if key not in new.servers)
+            yield f"enable server {_server_path(key)}"
+    for key in old.servers:
+        if key not in new.servers:
+            yield f"disable server {_server_path(key)}"
 
 
 def map_commands(layout: Layout, version: int) -> Iterator[str]:

@@ -19,13 +19,13 @@ import hashlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
 from core.errors import InvalidArgument
-from core.model.router_messages import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
+from core.model.router_messages import RouteError, RouterSettings, RouterState, RouteServer
 from core.model.routes import Route
 from core.settings.passwords import as_configured, parse_users
 from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
@@ -42,6 +42,8 @@ _LONGEST_QUOTE = 80
 
 RouteId = tuple[str, str]
 """A service's id and a route's key."""
+FALLBACK = "fallback"
+"""Replaces the service's id in the `RouteId` of a route's second backend, which has the servers of its `Fallback`."""
 
 
 class Server(NamedTuple):
@@ -77,6 +79,8 @@ class _Target(NamedTuple):
     """Empty if the host has no other path than the root."""
     redirect_host: str = ""
     user_list: str = ""
+    fallback: str = ""
+    """The backend for assets that `backend` does not find, in the same form."""
 
 
 def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
@@ -101,10 +105,18 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
             by_host.setdefault(route.host, {})[route.path] = (route_id, route)
             number = numbers.setdefault(route_id, len(numbers))
             backend_fields[route_id] = f"route{number}/{_protocol(route)}/{_repeatable(route, usable)}"
-            servers.update(((number, name), server) for name, server in _servers(service, route, usable))
+            servers.update(((number, name), server) for name, server in _servers(route, usable, service.canary_share))
+    served = {route.key: route for paths in by_host.values() for _, route in paths.values()}
+    for key, (route, usable) in _fallbacks(state, served).items():
+        number = numbers.setdefault((FALLBACK, key), len(numbers))
+        backend_fields[FALLBACK, key] = f"route{number}/{_protocol(route)}/safe"
+        servers.update(((number, name), server) for name, server in _servers(route, usable, 0))
     entries: dict[str, str] = {}
     for host, paths in by_host.items():
-        routes = [(backend_fields[route_id], route) for route_id, route in paths.values()]
+        routes = [
+            (route, backend_fields[route_id], backend_fields.get((FALLBACK, route.key), ""))
+            for route_id, route in paths.values()
+        ]
         entries.update(_host_entries(host, routes, state.settings))
     for (service_id, _), route in (item for paths in by_host.values() for item in paths.values()):
         if route.allow and not _allow_list(route.allow).is_complete:
@@ -116,6 +128,19 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
             else:
                 entries.update(redirect)
     return Layout(state.settings, numbers, servers, entries, tuple(errors), user_lists)
+
+
+def before_map_change(old: Layout, new: Layout) -> Layout:
+    """Return the layout between `old` and `new` that HAProxy needs when it gets the new map.
+
+    Backends without servers and fallbacks already have their new servers. The others keep their old ones, so a route's
+    fallback works from the first request that the new version gets.
+    """
+    fallbacks = {number for (service_id, _), number in new.backends.items() if service_id == FALLBACK}
+    waiting = {number for number, _ in old.servers} - fallbacks
+    kept = {key: server for key, server in old.servers.items() if key[0] in waiting}
+    changed = {key: server for key, server in new.servers.items() if key[0] not in waiting}
+    return replace(new, servers=kept | changed)
 
 
 def task_of(server_name: str) -> str:
@@ -173,11 +198,31 @@ def _repeatable(route: Route, servers: Sequence[RouteServer]) -> str:
     return "all" if route.idempotent else "safe"
 
 
-def _servers(service: RoutedService, route: Route, usable: Sequence[RouteServer]) -> Iterator[tuple[str, Server]]:
+def _fallbacks(state: RouterState, served: Mapping[str, Route]) -> dict[str, tuple[Route, list[RouteServer]]]:
+    """Return the route and the servers of each fallback, by the key of the route in `served` that it belongs to."""
+    found: dict[str, tuple[Route, list[RouteServer]]] = {}
+    for service in state.services:
+        if service.fallback is None:
+            continue
+        for route in map(as_configured, service.fallback.routes):
+            usable = [item for item in service.fallback.servers if _is_usable(item) and _is_port(item.port_for(route))]
+            if not usable or route.key not in served or not _admits_same_clients(route, served[route.key]):
+                continue
+            # If a service takes a route over, the earlier pages are the other service's, not those of its own old tasks.
+            if route.key not in found or route not in map(as_configured, service.routes):
+                found[route.key] = (route, usable)
+    return found
+
+
+def _admits_same_clients(route: Route, other: Route) -> bool:
+    return (route.allow, route.password) == (other.allow, other.password)
+
+
+def _servers(route: Route, usable: Sequence[RouteServer], canary_share: int) -> Iterator[tuple[str, Server]]:
     serving = [server for server in usable if _is_port(server.port_for(route))]
     # Routers of all versions must compute the same names.
     protocol_key = HTTPS if route.protocol == HTTPS else route.protocol == H2C
-    for server, weight in _weighted(serving, min(max(service.canary_share, 0), 100)):
+    for server, weight in _weighted(serving, min(max(canary_share, 0), 100)):
         address = f"{server.address}:{server.port_for(route)}"
         # A server's address and protocol cannot change in HAProxy, so other values need another name.
         name = f"{server.task_id}.{digest(f'{address} {protocol_key}'.encode())[:8]}"
@@ -201,13 +246,14 @@ def _weighted(servers: Sequence[RouteServer], share: int) -> list[tuple[RouteSer
     ]
 
 
-def _host_entries(host: str, routes: Sequence[tuple[str, Route]], settings: RouterSettings) -> dict[str, str]:
+def _host_entries(host: str, routes: Sequence[tuple[Route, str, str]], settings: RouterSettings) -> dict[str, str]:
+    """Return a host's map entries. Each route comes with `_Target.backend` and `_Target.fallback`."""
     entries = {f"{host}::": f"{host}:"}
-    if all(route.tls != AUTO for _, route in routes):
+    if all(route.tls != AUTO for route, _, _ in routes):
         entries[f"{host}:no-acme"] = "1"
-    has_paths = any(route.path != "/" for _, route in routes)
-    is_guarded = has_paths and any(route.allow or route.password for _, route in routes)
-    for backend, route in routes:
+    has_paths = any(route.path != "/" for route, _, _ in routes)
+    is_guarded = has_paths and any(route.allow or route.password for route, _, _ in routes)
+    for route, backend, fallback in routes:
         prefix = route.path.removesuffix("/") + "/"
         target = _Target(
             backend=backend,
@@ -216,9 +262,10 @@ def _host_entries(host: str, routes: Sequence[tuple[str, Route]], settings: Rout
             cookie_path=route.path if route.sticky else "",
             normal_path=prefix.lower() if has_paths else "",
             user_list=_user_list(route.password) if route.password else "",
+            fallback=fallback,
         )
         entries[f"{host}:{prefix}"] = "|".join(target)
-        if not (has_paths or route.allow or route.password or route.sticky):
+        if not (has_paths or route.allow or route.password or route.sticky or fallback):
             entries[f"{host}:https:"] = target.backend
             if not target.needs_tls:
                 entries[f"{host}:http:"] = target.backend

@@ -9,7 +9,7 @@ from core.model.router_messages import RouteTraffic
 from core.words import shortened
 from worker.router import certificates, config, counters, folder
 from worker.router.counters import Row, TrafficKey
-from worker.router.layout import Layout, task_of
+from worker.router.layout import FALLBACK, Layout, before_map_change, task_of
 
 TIMEOUT = 30.0
 """Seconds for the responses to one call."""
@@ -96,17 +96,19 @@ class Process:
         old, known = self.layout, self._is_canary
         if old is None or self.needs_reload or config.needs_reload(old, layout, self._capacity, known):
             return False
-        starting = list(config.starting_commands(old, layout, known))
+        adding = list(config.adding_commands(layout, known))
         if any(key in known and key not in old.servers for key in layout.servers):
             self._activity = {}  # the row of a server that returns changes without any activity of its backend
         self.needs_reload = True  # if a command fails
         self._record(layout)
-        await self._run(starting)
+        between = before_map_change(old, layout)
+        await self._run(adding)
+        await self._run(config.switching_commands(old, between))
         if layout.entries != old.entries:
             version = int((await self.ask(f"prepare map {config.MAP}")).rpartition(" ")[2])
             await self._run(config.map_commands(layout, version))
             await self._run([f"commit map @{version} {config.MAP}"])  # replaces all entries at once
-        await self._run(config.stopping_commands(old, layout))
+        await self._run(config.switching_commands(between, layout))
         self.needs_reload = False
         return True
 
@@ -130,7 +132,7 @@ class Process:
         if commands := [f"show stat {int(id_)} 6 -1" for id_ in changed]:
             for key, row in counters.rows_of(await self.ask(*commands)).items():
                 old, self._rows[key] = self._rows.get(key, Row()), row
-                if row.counts != old.counts and key[0] < len(self._routes):
+                if row.counts != old.counts and self._is_counted(key):
                     increases.append(counters.increase(self._traffic_key(key), old, row))
         self._activity = activity
         return increases
@@ -141,11 +143,15 @@ class Process:
     def refusing_tasks(self) -> Iterator[tuple[TrafficKey, str]]:
         servers = self.layout.servers if self.layout else {}
         refusing = (key for key, row in self._rows.items() if row.is_refusing and key in servers)
-        return ((self._traffic_key(key), task_of(key[1])) for key in refusing)
+        return ((self._traffic_key(key), task_of(key[1])) for key in refusing if self._is_counted(key))
 
     def _record(self, layout: Layout) -> None:
         self.layout, self._routes = layout, list(layout.backends)
         self._is_canary.update((key, server.is_canary) for key, server in layout.servers.items())
+
+    def _is_counted(self, key: tuple[int, str]) -> bool:
+        """Return whether the row belongs to a route's traffic. A fallback's requests have been counted as 404."""
+        return key[0] < len(self._routes) and self._routes[key[0]][0] != FALLBACK
 
     def _traffic_key(self, key: tuple[int, str]) -> TrafficKey:
         return (*self._routes[key[0]], self._is_canary.get(key, False))

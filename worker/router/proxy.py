@@ -140,5 +140,7 @@ class Proxy:
         errors += (error for instance in instances for error in instance.errors)
         busy = {task_id for instance in instances for process in instance.processes for task_id in process.busy_tasks()}
         busy -= {server.task_id for service in state.services for server in service.servers}
+        fallbacks = [service.fallback for service in state.services if service.fallback is not None]
+        busy -= {server.task_id for fallback in fallbacks for server in fallback.servers}
         version = self._ack.version if self._failures else state.version
         return RouterAck(version, tuple(dict.fromkeys(errors)), tuple(sorted(busy)))

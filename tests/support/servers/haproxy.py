@@ -74,7 +74,8 @@ class Backend:
         found = {"task": self.name, "path": request.raw_path, "headers": headers}
         cookies = [("Set-Cookie", f"c{number}={'x' * 4000}") for number in range(int(request.query.get("cookies", 0)))]
         status = int(request.query.get("status", self.status))
-        return web.Response(text=json.dumps(found), status=status, headers=cookies)
+        content_type = request.query.get("type", "text/plain")
+        return web.Response(text=json.dumps(found), status=status, headers=cookies, content_type=content_type)
 
 
 def service(

@@ -51,10 +51,13 @@ class Site(Shop, RouterCluster):
         self._networks = NetworkTable(view, view.index)
         self.seen: list[tuple[list[str], ...]] = []
         """Each change of what the route shop.test and the port 8080 lead to."""
+        self.unrouted: list[str] = []
+        """The ids of the tasks that have left the routers' state, and so wait for the routers before they stop."""
         view.watch(self._follow)
 
     def _follow(self, commit) -> None:
-        for table in (self._routes, self._ports, self._networks):
+        self.unrouted += self._routes.observe(self._view, commit.events, commit.index)
+        for table in (self._ports, self._networks):
             table.observe(self._view, commit.events, commit.index)
         now = (self.of_route(), self.of_port())
         if self.seen[-1:] != [now]:
@@ -73,6 +76,12 @@ class Site(Shop, RouterCluster):
         services = [item for message in self._routes.messages_since(-1) for item in message.router_change.services]
         owners = [item for item in services if any(route.host == host for route in item.routes)]
         return self._images(server.task_id for item in owners for server in item.servers)
+
+    def fallback_of_route(self, host: str = "shop.test") -> list[str]:
+        """Return the image of each task that the routers ask for the host's assets after a 404."""
+        services = [item for message in self._routes.messages_since(-1) for item in message.router_change.services]
+        found = [item.fallback for item in services if any(route.host == host for route in item.fallback.routes)]
+        return self._images(server.task_id for fallback in found for server in fallback.servers)
 
     def of_port(self, number: int = 8080) -> list[str]:
         ports = [port for port in self._ports.state().ports if port.published_port == number]

@@ -3,6 +3,7 @@
 - A connection to a virtual IP goes to a container of the service. Without containers, the connection is refused.
   The exception is a task that connects to its own service, as its health check may do: it reaches itself.
   During a release, a task that is about to be replaced keeps reaching the service's old containers.
+- While a release withdraws a service, the open connections of its other clients are reset at a further request.
 - Containers reach only containers and virtual IPs of their own networks.
 - Internal networks have no way out. On the node, their containers reach only the DNS server.
 - In the ingress network, only nodes and routers reach containers.
@@ -13,6 +14,7 @@ Most sets and some rules exist twice, for IPv4 and for IPv6.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
+from itertools import product
 from string import Template
 
 from core.linux.filter_tables import Table
@@ -22,6 +24,7 @@ from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, bridge_name, mac_address
 from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
+from worker.network.withdrawals import withdrawn_pairs
 
 TABLE = "inet pyswarm"
 MARK = 0x70737731
@@ -30,6 +33,10 @@ MARK = 0x70737731
 When a container is removed, its marked connections are deleted, so that their next packets go to another container. A
 TCP connection that was answered cannot continue in another container, so it loses the mark at its first response.
 """
+_RESPONDED = MARK + 1
+"""The mark of connections on which a withdrawn container has sent data."""
+_ENDING = MARK + 2
+"""The mark of such connections after their client's next request."""
 
 _Chains = dict[str, tuple[str, ...]]
 """The rules of each chain, by its name."""
@@ -61,6 +68,8 @@ for _number in _PROTOCOLS:
         # The addresses of tasks that are only in internal networks and in the ingress network.
         f"closed{_number}": f"set {{ type {_address}; }}",
         f"nodes{_number}": f"set {{ type {_address}; }}",
+        # Clients on this node, each with a container that it may no longer use.
+        f"withdrawn{_number}": f"set {{ type {_address} . {_address}; }}",
     }
 
 _HOOKS = {
@@ -127,6 +136,20 @@ _RULES = {
     ),
 }
 
+# Data that a client sends after a response begins a further request, so an open request or an upload can still end.
+# Both ends need a reset, or the server would keep the connection and its locks after a revert. But `reject` resets only
+# a packet's sender. So the request gets a wrong sequence number: the server discards it and responds with an ACK, and
+# the client sends it again.
+_HAS_DATA = "tcp flags & psh == psh"
+_WITHDRAWALS = (
+    f"ct mark {_ENDING} meta l4proto tcp reject with tcp reset",
+    *_both(f"$ip daddr . $ip saddr @withdrawn$n ct direction reply {_HAS_DATA} ct mark set {_RESPONDED}"),
+    *_both(
+        f"$ip saddr . $ip daddr @withdrawn$n ct direction original {_HAS_DATA} ct mark {_RESPONDED} "
+        f"ct mark set {_ENDING} tcp sequence set 0"
+    ),
+)
+
 
 def rules(networks: Networks, node_id: str) -> Table:
     """Return the table that the node `node_id` needs for these networks."""
@@ -139,6 +162,9 @@ def rules(networks: Networks, node_id: str) -> Table:
         _add_virtual_ips(elements, chains, network, local)
         _add_nodes(elements, network)
         _add_local_containers(elements, local)
+        _add_withdrawals(elements, network, local)
+    if elements["withdrawn4"] or elements["withdrawn6"]:
+        chains["forward"] = (*_WITHDRAWALS, *chains["forward"])
     for address in _closed_addresses(networks, node_id):
         elements[f"closed{_version(address)}"][address] = ""
     return Table(TABLE, _SETS, _HOOKS, chains, elements)
@@ -230,6 +256,13 @@ def _add_local_containers(elements: _Elements, local: Iterable[NetworkPeer]) -> 
     for peer in local:
         for address in peer.addresses:
             elements[f"itself{_version(address)}"][f"{address} . {address}"] = ""
+
+
+def _add_withdrawals(elements: _Elements, network: KnownNetwork, local: Sequence[NetworkPeer]) -> None:
+    for client, backend in withdrawn_pairs(network, local):
+        for version in _PROTOCOLS:
+            for source, destination in product(_addresses([client], version), _addresses([backend], version)):
+                elements[f"withdrawn{version}"][f"{source} . {destination}"] = ""
 
 
 def _quoted_bridge(network: KnownNetwork) -> str:

@@ -208,7 +208,7 @@ def _fallbacks(state: RouterState, served: Mapping[str, Route]) -> dict[str, tup
             usable = [item for item in service.fallback.servers if _is_usable(item) and _is_port(item.port_for(route))]
             if not usable or route.key not in served or not _admits_same_clients(route, served[route.key]):
                 continue
-            # If a service takes a route over, the earlier pages are the other service's, not those of its own old tasks.
+            # If a service takes a route over, the earlier pages come from the other service, not from its old tasks.
             if route.key not in found or route not in map(as_configured, service.routes):
                 found[route.key] = (route, usable)
     return found

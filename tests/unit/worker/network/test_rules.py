@@ -40,6 +40,24 @@ def test_old_clients_reach_the_old_containers_while_there_are_some() -> None:
     assert found.chains["to_10.0.1.2"] == ("dnat ip to 10.0.1.3",)
 
 
+def test_only_a_withdrawn_service_loses_the_open_connections_of_clients_that_stay() -> None:
+    service = replace(DB, old_clients=("outgoing",))
+    old = replace(peer("old", "10.0.1.4", "there", serving=False), serves_old_clients=True)
+    staying = peer("staying", "10.0.1.5", service="web")
+    others = (peer("outgoing", "10.0.1.6", service="web"), peer("far", "10.0.1.7", "there", service="web"))
+    usual = rules(NETWORKS, HERE).chains["forward"]
+    found = rules(known(network(1, old, staying, *others, services=(service,))), HERE)
+    assert list(found.elements["withdrawn4"]) == ["10.0.1.5 . 10.0.1.4"]
+    assert found.chains["forward"] != usual
+
+    switched = network(1, old, staying, peer("new", "10.0.1.3"), services=(service,))
+    with_alias = NetworkService("db2", ("db2", "db"), ("10.0.1.9",))
+    renamed = network(1, old, staying, peer("new", "10.0.1.3", service="db2"), services=(service, with_alias))
+    for replaced in (switched, renamed):
+        found = rules(known(replaced), HERE)
+        assert (found.elements["withdrawn4"], found.chains["forward"]) == ({}, usual)
+
+
 def test_virtual_ip_forwards_to_addresses_of_the_same_ip_version() -> None:
     addresses = ("10.0.1.3", "fd00:1::3")
     both = NetworkPeer("a", addresses, HERE, "192.0.2.1", "db", serving=True)

@@ -61,7 +61,7 @@ async def test_asset_comes_from_the_old_version_only_during_the_switch(node, hap
     assert haproxy.reloads == 0
 
 
-@pytest.mark.parametrize("scheme, flag", [("http", "--http1.1"), ("https", "--http1.1"), ("https", "--http2")])
+@pytest.mark.parametrize(("scheme", "flag"), [("http", "--http1.1"), ("https", "--http1.1"), ("https", "--http2")])
 @pytest.mark.parametrize("trusted", [(), ("127.0.0.0/8",)], ids=["direct", "proxy"])
 async def test_both_versions_get_the_same_headers_as_outside_a_switch(node, haproxy, versions, scheme, flag, trusted):
     async def received(web: RoutedService) -> dict[str, str]:

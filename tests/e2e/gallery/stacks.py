@@ -33,6 +33,8 @@ class Stack(NamedTuple):
     serving: tuple[str, ...]
     """The services through which requests pass. The first is the one that gets renamed."""
     has_route: bool = True
+    has_assets_behind_proxy: bool = False
+    """Whether the assets come through a proxy that changes only in a rename."""
 
 
 def _node_bugs(failing_paths: str) -> dict[Bug, Edit]:
@@ -61,7 +63,13 @@ _UVICORN_BUGS = {
 }
 
 STACKS = (
-    Stack("node", "node", _node_bugs("Object.keys(pages).slice(1)"), serving=("backend", "proxy")),
+    Stack(
+        "node",
+        "node",
+        _node_bugs("Object.keys(pages).slice(1)"),
+        serving=("backend", "proxy"),
+        has_assets_behind_proxy=True,
+    ),
     Stack("php", "php", _PHP_BUGS, serving=("proxy", "fpm")),
     Stack("django", "django", _DJANGO_BUGS, serving=("web", "worker")),
     Stack("pool", "uvicorn", _UVICORN_BUGS, serving=("backend", "frontend")),

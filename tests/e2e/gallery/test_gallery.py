@@ -84,7 +84,7 @@ def test_release(stack: Stack, change: Change, outcome: Outcome) -> None:
         assert afterwards == {change.target.version}
         assert outcome.services_after == outcome.services_in_file
     if not change.reaches_clients:
-        assert unexcused_failures(stack, outcome) == []
+        assert unexcused_failures(stack, change, outcome) == []
 
 
 @pytest.mark.parametrize("stack", STACKS, ids=lambda stack: stack.name)
@@ -99,12 +99,14 @@ def responses(requests: list[Request]) -> set[str]:
     return {request.error or request.version for request in requests}
 
 
-def unexcused_failures(stack: Stack, outcome: Outcome) -> list[Request]:
+def unexcused_failures(stack: Stack, change: Change, outcome: Outcome) -> list[Request]:
     """Return the failed requests that no announced outage, reported kill or page from before the switch explains."""
     service = rf"\b{outcome.stack_name}_({'|'.join(stack.serving)})"
     if any(re.search(service, line) for line in announcements(outcome)):
         return []
-    failures = [request for request in outcome.requests if request.error and not spans_switch(request, outcome)]
+    failures = [request for request in outcome.requests if request.error]
+    if lacks_fallback(stack, change):
+        failures = [request for request in failures if not spans_switch(request, outcome)]
     for line in outcome.command.output.splitlines():
         if failures and "killed after" in line and re.search(service, line):
             # A kill ends only the requests that are open at that moment.
@@ -113,11 +115,16 @@ def unexcused_failures(stack: Stack, outcome: Outcome) -> list[Request]:
     return failures
 
 
+def lacks_fallback(stack: Stack, change: Change) -> bool:
+    """Return whether no router can reach the old version's assets. Only a volume with those of both versions helps."""
+    return not stack.has_route or (stack.has_assets_behind_proxy and not change.target.is_renamed)
+
+
 def spans_switch(request: Request, outcome: Outcome) -> bool:
     """Return whether an asset is missing because the switch came between its page and itself.
 
-    Only a volume with the assets of both versions prevents this. A page that was asked for after the node's first
-    response from the new version does not count, so two versions that serve side by side fail the test.
+    A page that was asked for after the node's first response from the new version does not count, so two versions that
+    serve side by side fail the test.
     """
     page = request.page
     if page is None or request.error != "status 404" or page.version != outcome.requests[0].version:

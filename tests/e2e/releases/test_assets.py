@@ -1,16 +1,19 @@
-"""An application that shares its assets with a web server through a volume, on both executors."""
+"""Assets of earlier versions stay available: through a volume, on both executors, or from the old tasks."""
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.shop import Shop, safe_cluster, script
+from tests.support.lab.shop import HOST, Requests, Shop, safe_cluster, script, steady_requests
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 DOCKERFILE = "FROM busybox\nRUN mkdir /assets && echo v{0} > /assets/index.html && echo script > /assets/app.{0}.js\n"
+ROUTE = {"x-routes": [{"host": HOST, "port": 80}]}
+PORT = 8105
 
 
 @pytest.fixture(scope="module")
@@ -70,3 +73,49 @@ def test_switch_back_to_a_running_task_brings_back_its_page(shop: Shop) -> None:
     assert shop.running("app") == old
     files = ("exec", "shop_app", "cat", "/assets/index.html", "/assets/app.2.js")
     wait_for("the earlier page is back", lambda: shop.cluster.pyswarm("m1", *files).split() == ["v1", "script"])
+
+
+def server_of_assets(shop: Shop, version: int, monitor: str, **keys: Any) -> dict[str, Any]:
+    """Write the Dockerfile of this version, and return a service that serves its files."""
+    (shop.folder / "Dockerfile").write_text(DOCKERFILE.format(version))
+    deploy = {"update_config": {"monitor": monitor}}
+    app = script("exec httpd -f -h /assets", build=".", init=True, deploy=deploy, **keys)
+    del app["image"]
+    return app
+
+
+@pytest.mark.parametrize("new_name", ["app", "renamed"])
+def test_old_tasks_serve_their_assets_on_a_route_during_the_watch(shop: Shop, new_name: str) -> None:
+    address = shop.cluster.host("m1").address
+    shop.deploy({"app": server_of_assets(shop, 1, "2s", **ROUTE)})
+    with shop.requests() as pages, steady_requests(address, path="/app.1.js") as assets:
+        shop.deploy({new_name: server_of_assets(shop, 2, "1h", **ROUTE)}, "--prune", "--detach")
+        pages.wait_for("v2")
+        assets.wait_for("script")
+        assert Requests(address, 443, HOST, "/app.2.js").get() == "script"
+        shop.run("cancel", "shop")
+        pages.wait_for("v1")
+    assert (pages.failures, assets.failures) == ([], [])
+
+
+@pytest.mark.parametrize("way", ["proxy", "port"])
+def test_volume_keeps_the_assets_where_no_router_reaches_the_old_tasks(shop: Shop, way: str) -> None:
+    labels = {"pyswarm.volume.from-image": "add", "pyswarm.volume.sharing": "all"}
+    place = (PORT, "") if way == "port" else (443, HOST)
+
+    def deploy(version: int) -> str:
+        services = {"app": server_of_assets(shop, version, "2s", volumes=[f"{way}:/assets"])}
+        if way == "port":
+            services["app"]["ports"] = [f"{PORT}:80"]
+        else:
+            services["proxy"] = script("exec nc -ll -p 80 -e nc -w 30 app 80", init=True, depends_on=["app"], **ROUTE)
+        return shop.deploy(services, volumes={way: {"labels": labels}})
+
+    deploy(1)
+    shop.wait_until_open("app")
+    with steady_requests(shop.cluster.host("m1").address, *place, path="/app.1.js") as assets:
+        assets.wait_for("script")
+        assert "shop_app: clients have switched to the new tasks" in deploy(2)
+        assets.wait_for("script")
+    assert assets.failures == []
+    assert Requests(shop.cluster.host("m1").address, *place, path="/app.2.js").get() == "script"

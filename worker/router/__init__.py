@@ -9,4 +9,6 @@ After a reload, the old worker keeps its streams, and passes further requests to
 connection keeps the old worker alive until its last counts are read. A request that must not be repeated passes HAProxy
 twice, through a Unix socket: only for the first request of a connection does HAProxy always report a task's failure as
 502 (`config.py`). It counts some failures twice, which `counters.py` corrects.
+
+During a release, a route has a second backend with the version that lacks the clients, as a fallback for assets.
 """

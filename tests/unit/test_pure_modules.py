@@ -35,8 +35,8 @@ PURE_MODULES = {
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths pressure"
     " releases clients data handover team_fields team_references team_rules teams",
-    "manager/routing": "canary canary_checks canary_status claims feed image ports router_commands router_keeper"
-    " router_state servers settings switch traffic",
+    "manager/routing": "canary canary_checks canary_status claims fallbacks feed image ports router_commands"
+    " router_keeper router_state servers settings switch traffic",
     "manager/routing/certificates": "findings",
     "manager/routing/certificates/acme": "addresses failure validation",
     "manager/scheduler": "*",
@@ -89,7 +89,7 @@ PURE_MODULES = {
     "worker/executor/native/network": "names plan rules",
     "worker/executor/native/volumes": "options",
     "worker/network": "attachments conntrack_timeouts fast_path firewall_requirements plan rules rulesets"
-    " stale_connections state",
+    " stale_connections state withdrawals",
     "worker/network/dns": "container_settings rules zones",
     "worker/network/tunnel": "plan",
     "worker/router": "certificates config container counters layout",

@@ -1,6 +1,7 @@
 """Single stalls and a drain with default settings: on three managers, and on two workers of version 0.4.0."""
 
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -95,7 +96,8 @@ def visitors(cluster: Cluster, *paths: str) -> Iterator[None]:
         wait_for_responses(by_target.values())
         yield
         wait_for_responses(by_target.values())
-    assert {target: requests.failures for target, requests in by_target.items() if requests.failures} == {}
+    failures = [f"{target}: {Counter(one.failures)}" for target, one in by_target.items() if one.failures]
+    assert not failures, "\n".join(failures)
 
 
 def wait_for_responses(everyone: Iterable[Requests]) -> None:
@@ -105,8 +107,8 @@ def wait_for_responses(everyone: Iterable[Requests]) -> None:
 
 @pytest.mark.parametrize(
     ("seconds", "exit_code", "restart", "release_state"),
-    [(STALL + 10, 0, "on-failure", "succeeded"), (10, 3, "no", "reverted")],
-    ids=["succeeds_after_the_stall", "fails_in_the_stall"],
+    [(STALL + 10, 0, "on-failure", "succeeded"), (10, 0, "on-failure", "succeeded"), (10, 3, "no", "reverted")],
+    ids=["succeeds_after_the_stall", "succeeds_in_the_stall", "fails_in_the_stall"],
 )
 def test_migration_runs_once_and_its_result_decides_the_release(
     shop: Shop, engines: EngineLog, seconds: int, exit_code: int, restart: str, release_state: str

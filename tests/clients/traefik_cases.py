@@ -19,7 +19,7 @@ from pyswarm.tools.dev.image import built_from_busybox
 from tests.clients.run import PROJECT
 from tests.clients.traefik_image import import_traefik
 from tests.packaging.wheel_contents import PACKAGES
-from tests.support.lab.cluster import SERVE, SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster import SERVE, Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.lab.images import EXAMPLES
 from tests.support.lab.load import load_on
 from tests.support.waiting import wait_for
@@ -43,7 +43,7 @@ def import_images(hosts: Cluster) -> None:
 def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
         import_images(hosts)
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         yield hosts
 
 

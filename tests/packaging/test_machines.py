@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.support.lab.cluster import SLOW_HEARTBEAT
 from tests.support.lab.images import BUILD, build_images
 from tests.support.servers.engine import PrivateEngine
 from tests.support.system.cgroups import SEPARATE_CONTROLLERS
@@ -99,7 +98,7 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
     assert "\\-\\-replicas UINT\nNumber of tasks" in manual
 
     machine.run("docker", "import", "--change", 'CMD ["sleep", "1d"]', "-", "app", input=built_from_busybox())
-    machine.run("pyswarm", "init", "--advertise-addr", ADDRESS, *SLOW_HEARTBEAT)
+    machine.run("pyswarm", "init", "--advertise-addr", ADDRESS)
     assert machine.run("stat", "-c", "%a %G", "/run/pyswarm/pyswarm.sock").stdout == "660 pyswarm\n"
     mount = "--mount=type=bind,src=/var/run/docker.sock,dst=/docker.sock"
     machine.run("pyswarm", "service", "create", "--name", "web", "--detach", mount, "app")
@@ -135,7 +134,7 @@ def test_systemd_restarts_a_daemon_that_hangs_and_no_other(machine, package):
     shorter.parent.mkdir()
     shorter.write_text("[Service]\nWatchdogSec=20\n")
     machine.run("docker", "import", "--change", 'CMD ["sleep", "1d"]', "-", "app", input=built_from_busybox())
-    machine.run("pyswarm", "init", "--advertise-addr", ADDRESS, *SLOW_HEARTBEAT)
+    machine.run("pyswarm", "init", "--advertise-addr", ADDRESS)
     machine.run("pyswarm", "service", "create", "--name", "web", "app")
     containers = machine.run("docker", "ps", "-q").stdout
     machine.run("sh", "-c", "systemctl daemon-reload && systemctl restart pyswarm")

@@ -11,7 +11,7 @@ import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.packaging.checkout import ROOT, copy_checkout
-from tests.support.lab.cluster import SLOW_HEARTBEAT, fetch
+from tests.support.lab.cluster import fetch
 from tests.support.system.new_machines import laptop, machines
 
 __all__ = ["laptop", "machines"]
@@ -74,7 +74,7 @@ def test_installed_client_sets_up_a_host_and_deploys(clone, released, machines, 
     laptop.program = str(laptop.folder / "bin/pyswarm")
     project, host = shutil.copytree(ROOT / "examples/hello", tmp_path / "hello"), machines.new("m1")
 
-    laptop.pyswarm("init", "--ssh", "root@m1", *SLOW_HEARTBEAT, cwd=project)
+    laptop.pyswarm("init", "--ssh", "root@m1", cwd=project)
     host.run("docker", "import", "-", "busybox", input=built_from_busybox())  # the machine reaches no registry
     laptop.pyswarm("stack", "deploy", cwd=project)
 

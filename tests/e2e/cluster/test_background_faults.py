@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.faulty import Faulty
 from tests.support.lab.routes import compose_backend, wait_for_status
 from tests.support.waiting import wait_for
@@ -61,7 +61,7 @@ def wait_for_warning(cluster: Cluster, name: str) -> None:
 def test_error_in_the_router_ends_no_other_part(tmp_path: Path) -> None:
     with new_hosts(1, 0) as cluster:
         daemon = Faulty(cluster, "m1")
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         deploy(cluster, tmp_path / "stack.yml", "first")
         lasting = lasting_tasks(daemon)
         others = {task for task in lasting if "router" not in task[0]}
@@ -83,7 +83,7 @@ def test_error_in_the_router_ends_no_other_part(tmp_path: Path) -> None:
 def test_each_task_of_a_manager_and_of_a_native_worker_starts_again(tmp_path: Path) -> None:
     with new_hosts(1, 1, native=("w1",)) as cluster:
         daemons = {name: Faulty(cluster, name) for name in ("m1", "w1")}
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         deploy(cluster, tmp_path / "stack.yml", "first")
         for name, daemon in daemons.items():
             lasting = lasting_tasks(daemon)

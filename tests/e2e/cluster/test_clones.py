@@ -46,7 +46,7 @@ def check_served_by(cluster, name, address):
 def test_cloned_worker_runs_nothing_until_it_replaces_the_original():
     with new_hosts(1, 2) as cluster:
         m1, w1, w2 = cluster.hosts
-        cluster.form("--dispatcher-heartbeat", "3s", hosts=[m1, w1])
+        cluster.form(hosts=[m1, w1])
         flags = f"--no-resolve-image --init --constraint node.role==worker -p {PORT}:80 --mount src=ledger,dst=/data"
         cluster.pyswarm("m1", *f"service create -q --name ledger {flags} busybox httpd -f -h /data".split())
         clone(cluster, "w1", nodes=2)
@@ -97,7 +97,7 @@ def test_cloned_sole_manager_stays_off_and_a_worker_follows_its_new_address(tmp_
 
 def test_clone_of_one_of_three_managers_stays_out_after_the_loss_of_the_leader():
     with new_hosts(3, 1) as cluster:
-        cluster.form("--dispatcher-heartbeat", "3s", hosts=cluster.hosts[:3])
+        cluster.form(hosts=cluster.hosts[:3])
         clone(cluster, "m3", nodes=3)
         lost = cluster.leader()
         other = "m2" if lost == "m1" else "m1"

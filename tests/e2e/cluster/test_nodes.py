@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from pyswarm.tools.dev.shell import LabError
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors
+from tests.support.lab.cluster import Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -19,7 +19,6 @@ PORT = 8080
 
 @pytest.fixture(scope="module")
 def web(cluster: Cluster) -> Cluster:
-    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     cluster.serve("web", 5, PORT)
     return cluster
 

@@ -18,7 +18,7 @@ from core.settings.routes import ROUTER_NAME
 from manager.state.backup.sealed import unseal
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ECHO, SERVER, Container, Talk, containers
 from tests.support.lab.encrypted_traffic import captured, stream
 from tests.support.lab.encryption import MARKER, userspace_wireguard
@@ -52,7 +52,7 @@ STACK = {
 def cluster() -> Iterator[Cluster]:
     """The service `server` has a task on each node, in the network `back`."""
     with userspace_wireguard(), new_hosts(1, 2) as cluster:
-        cluster.form("--encrypt-networks", *SLOW_HEARTBEAT)
+        cluster.form("--encrypt-networks")
         cluster.pyswarm("m1", "network", "create", "--attachable", "--ipv6", "back")
         cluster.pyswarm("m1", "service", "create", *QUICK, "--name=server", "--mode=global", "--network=back", *SERVER)
         cluster.wait_running("server", 3)

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 import pytest
 
 from tests.support.lab.blog import POST, Browser, has_database, write_post
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.lab.vote import Voter, wait_for_result
 from tests.support.waiting import wait_for
@@ -40,7 +40,7 @@ def cluster() -> Iterator[Cluster]:
             host.run("sh", "-c", DAEMON)
         for host in hosts.hosts:
             wait_for(f"the daemon of {host.name} answers", hosts.api(host.name).is_up, timeout=180)
-        hosts.form("--release-policy", "safe", *SLOW_HEARTBEAT)
+        hosts.form("--release-policy", "safe")
         hosts.pyswarm("m1", "node", "update", "--label-add", "data=votes", "m1")
         loading.result()
         yield hosts

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.lab.cluster import CONFIG, PYSWARM, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import CONFIG, PYSWARM, Cluster, new_hosts
 from tests.support.lab.images import build_images, load_images
 from tests.support.manual import DOCS, SHELL, Step, read_steps
 from tests.support.servers.pebble import Pebble, run_pebble
@@ -52,7 +52,6 @@ class Reader:
         (laptop.folder / ".curlrc").write_text(f"cacert {pebble.root}\n" + "".join(names))
         self._replacements = {
             **{f"192.0.2.{number}": host.address for number, host in enumerate(cluster.hosts, 1)},
-            "init --ssh": " ".join(("init", *SLOW_HEARTBEAT, "--ssh")),
             "--acme-accept-terms": " ".join(("--acme-accept-terms", *pebble.flags)),
             "s3:https://s3.example.com": str(laptop.folder),
             "gateway enable": "gateway enable --no-terminal",

@@ -15,7 +15,7 @@ from tests.e2e.gallery.changes import CHANGES, CODE_CHANGE, Change
 from tests.e2e.gallery.stacks import STACKS, Stack
 from tests.e2e.gallery.trial import Outcome, Trial
 from tests.e2e.gallery.visitor import Request
-from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.images import build_images, load_images
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3600)]
@@ -33,7 +33,7 @@ def cluster() -> Iterator[Cluster]:
     build_images(_BASE_IMAGE)
     with new_hosts(managers=1, workers=1, on_disk=True) as cluster:
         load_images(cluster, {host.name: [_BASE_IMAGE] for host in cluster.hosts})
-        cluster.form("--release-policy", "safe", "--release-history", "5", *LONG_HEARTBEAT)
+        cluster.form_with_defaults()
         yield cluster
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from core.ports import PUSH_PORTS
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 from tests.support.lab.newer_engine import use_containerd_store
 from tests.support.lab.shop import Shop
 
@@ -27,7 +27,7 @@ def test_change_reads_only_its_layer_and_an_unreachable_endpoint_does_no_harm(st
         if store == "containerd":
             use_containerd_store(host)
             cluster.start_daemons("m1")
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         rule = ("INPUT", "-p", "tcp", "--dport", f"{PUSH_PORTS[0]}:{PUSH_PORTS[-1]}")
         host.run("iptables", "-I", *rule)
 

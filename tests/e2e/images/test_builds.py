@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.images import traffic
-from tests.support.lab.cluster import SLOW_HEARTBEAT, fetch, new_hosts
+from tests.support.lab.cluster import fetch, new_hosts
 from tests.support.lab.images import EXAMPLES
 from tests.support.system.ssh import Laptop
 
@@ -28,7 +28,7 @@ def test_change_of_the_last_megabyte_sends_under_two_and_an_unchanged_folder_res
         return laptop.pyswarm(*arguments, cwd=project, environment={"DOCKER_HOST": f"unix://{tmp_path}/none"}).stdout
 
     with new_hosts(managers=2, workers=1, on_disk=True) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         with laptop.sshd(cluster.host("m1")) as m1, laptop.sshd(cluster.host("m2")) as m2:
             assert "Building hello_web on m1" in deploy(m1.url)
             assert len({task["NodeID"] for task in cluster.running("hello_web")}) == 3

@@ -12,7 +12,7 @@ from core.docker import oci
 from core.docker.images import engine_name
 from core.ports import IMAGE_PORTS
 from tests.support.data.pushes import build_from, build_of
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts, port_in_use
+from tests.support.lab.cluster import Cluster, new_hosts, port_in_use
 from tests.support.lab.newer_engine import use_containerd_store
 from tests.support.lab.stored_images import (
     BUSYBOX,
@@ -38,7 +38,7 @@ def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=3, workers=2, on_disk=True, hardened=["w1"]) as hosts:
         for name in ("m2", "w2"):
             use_containerd_store(hosts.host(name))
-        hosts.form(*SLOW_HEARTBEAT, "--task-history-limit", "0")
+        hosts.form("--task-history-limit", "0")
         yield hosts
 
 

@@ -7,7 +7,7 @@ import yaml
 
 from tests.clients.run import TRAEFIK, install_from_conda
 from tests.clients.traefik_cases import PORT, TUTORIAL, check_updates_after_restarts, import_images, wait_for_routes
-from tests.support.lab.cluster import SLOW_HEARTBEAT, fetch
+from tests.support.lab.cluster import fetch
 from tests.support.lab.handovers import migrate
 from tests.support.lab.swarm import new_swarm
 from tests.support.waiting import wait_for
@@ -27,7 +27,7 @@ def test_moved_traefik_follows_pyswarm_after_the_daemon_was_restarted_killed_and
         import_images(cluster)
         swarm.deploy("s", stack)
         wait_for("Traefik routes to Swarm's tasks", lambda: fetch(cluster.host("m1").address, PORT), timeout=120)
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         migrate(cluster, "copy")
         migrate(cluster, "move", "s")
         wait_for_routes(cluster, "m1")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.blog import POST, Browser, has_database, write_post
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.lab.vote import Voter, wait_for_result
 from tests.support.waiting import wait_for
@@ -25,7 +25,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     build_images("programs", "mariadb", "wordpress")
     with new_hosts(1, 1, native=request.param) as hosts:
         load_images(hosts, IMAGES)
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         hosts.pyswarm("m1", "node", "update", "--label-add", "data=votes", "m1")
         for host in hosts.hosts:
             assert any("dockerd" in command for command in host.processes().values()) != host.native

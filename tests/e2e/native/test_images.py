@@ -21,7 +21,7 @@ from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.e2e.native.registry_files import ARCHITECTURE, OTHER_ARCHITECTURE, RegistryFiles, layer, member
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, end, new_hosts
+from tests.support.lab.cluster import PYSWARM, Cluster, end, new_hosts
 from tests.support.lab.native_hosts import ended, outcome
 from tests.support.lab.stored_images import BUSYBOX, push, runnable
 from tests.support.servers.pebble import server_certificate
@@ -37,7 +37,7 @@ EARLY = ("new", "pending", "assigned", "accepted", "preparing")
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(1, 2, native=("m1", "w1")) as found:
-        found.form(*SLOW_HEARTBEAT)
+        found.form()
         yield found
 
 

@@ -23,7 +23,7 @@ import pytest
 from core.errors import PyswarmError
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev.init import HYBRID_CGROUPS
-from tests.support.lab.cluster import PYSWARM, SERVE, SLOW_HEARTBEAT, Cluster, end, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PYSWARM, SERVE, Cluster, end, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -39,7 +39,7 @@ def cluster() -> Iterator[Cluster]:
     with new_hosts(2, 2, native=["m1", "w1", "w2"]) as made:
         if HYBRID_CGROUPS.is_mount():
             made.host("w2").run("mount", "-t", "cgroup2", "cgroup2", str(HYBRID_CGROUPS))
-        made.form(*SLOW_HEARTBEAT)
+        made.form()
         made.pyswarm("m1", "network", "create", "--driver", "overlay", "inner")
         for node in ("w1", "w2"):
             create(made, node, node, "--network", "inner", script="exec sleep 100000")

@@ -3,7 +3,7 @@
 import psutil
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 from tests.support.lab.native_hosts import create, monitors
 from tests.support.waiting import wait_for
 
@@ -14,7 +14,7 @@ MB = 10**6
 
 def test_idle_tasks_need_small_monitors_and_no_threads_of_the_daemon() -> None:
     with new_hosts(1, 2, native=("m1", "w1")) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         cluster.pyswarm("m1", "network", "create", "back")
         for name in ("w1", "w2"):
             flags = (f"--replicas={TASKS}", f"--constraint=node.hostname=={name}", "--network=back")

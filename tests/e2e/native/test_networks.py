@@ -16,7 +16,7 @@ import pytest
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.hardened import REAL_SERVERS
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, ECHO, SERVER, Container, Talk, python, task_containers
 from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host
 from tests.support.lab.encryption import MARKER, userspace_wireguard
@@ -75,7 +75,7 @@ def cluster() -> Iterator[Cluster]:
         with name_server(outside.command(*python(SERVE, outside.address, QUERIES))):
             start_beside_engine(cluster.host("w2"))
             wait_for("the daemon answers", cluster.api("w2").is_up)
-            cluster.form(*SLOW_HEARTBEAT, hosts=cluster.hosts[:3])
+            cluster.form(hosts=cluster.hosts[:3])
             for flags in (("--ipv6", "back"), ("front",), ("--internal", "inside")):
                 cluster.pyswarm("m1", "network", "create", *flags)
             ports = (f"8080:{ANSWER}", f"8081:{OWN_PORT}", f"8081:{OWN_PORT}/udp")

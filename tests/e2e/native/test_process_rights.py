@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 from tests.support.lab.native_hosts import create, ended
 from tests.support.waiting import wait_for
 
@@ -25,7 +25,7 @@ FLAGS = (
 
 def test_main_process_hook_health_check_and_exec_are_confined_as_with_docker() -> None:
     with new_hosts(1, 1, native=("w1",)) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         cluster.pyswarm("m1", "secret", "create", "word", "-", input=b"hidden\n")
         for host in cluster.hosts:
             host.path("/srv/host").chmod(0o777)

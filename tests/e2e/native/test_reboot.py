@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.native_hosts import CONTAINERS, create, ended, leftovers, monitors, outcome
 from tests.support.waiting import wait_for
 
@@ -17,7 +17,7 @@ COUNTING = "echo start >> /data/starts; wc -l < /data/starts; exec sleep 1000"
 @pytest.fixture(scope="module")
 def one() -> Iterator[Cluster]:
     with new_hosts(1, 0, native=("m1",)) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         yield cluster
 
 

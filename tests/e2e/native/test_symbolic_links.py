@@ -8,7 +8,7 @@ import pytest
 
 from pyswarm.tools.dev.init import HYBRID_CGROUPS
 from tests.e2e.native.bare_runtime import RUNTIMES, busybox_with
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.native_hosts import CONTAINERS, ended, outcome
 from worker.executor.native.cgroups import Layout, layout
 
@@ -50,7 +50,7 @@ def node(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         for name, text in FILES.items():
             host.path(f"{OUTSIDE}/{name}").parent.mkdir(exist_ok=True)
             host.path(f"{OUTSIDE}/{name}").write_text(text)
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         cluster.pyswarm("m1", "secret", "create", "word", "-", input=b"hidden\n")
         yield cluster
         records = host.path(CONTAINERS).glob("*/container.json")

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.native_hosts import create, ended, outcome
 from tests.support.waiting import wait_for
 
@@ -19,7 +19,7 @@ UNHEALTHY = "unhealthy container: its health check "
 @pytest.fixture(scope="module")
 def mixed() -> Iterator[Cluster]:
     with new_hosts(1, 1, native=("w1",)) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         yield cluster
 
 

@@ -13,7 +13,7 @@ from pyswarm.tools.dev import Host
 from tests.e2e.native.registry_files import layer, member
 from tests.support.data.file_trees import describe, fill
 from tests.support.data.pushes import build_of
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, Cluster, new_hosts
 from tests.support.lab.moves import catch, data_folder, inspect
 from tests.support.lab.native_hosts import create, ended, outcome
 from tests.support.lab.stored_images import BUSYBOX, push
@@ -31,7 +31,7 @@ COUNT = "while :; do n=$((n + 1)); echo $n > /data/first; echo $n > /data/second
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(1, 2, native=("m1", "w1")) as found:
-        found.form(*SLOW_HEARTBEAT)
+        found.form()
         yield found
 
 

@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from tests.e2e.native.registry_files import RegistryFiles, layer, member
-from tests.support.lab.cluster import SLOW_HEARTBEAT, fetch
+from tests.support.lab.cluster import fetch
 from tests.support.lab.images import EXAMPLES
 from tests.support.lab.stored_images import BUSYBOX
 from tests.support.servers.engine import engine
@@ -32,7 +32,7 @@ def deploy_first_example(laptop, engine, folder, address):
 
 def test_first_example_runs_and_outlives_a_restart_of_the_unit(machines, laptop, engine, tmp_path):
     m1, w1 = (machines.new(name, has_engine=False, offers=PROGRAMS) for name in ("m1", "w1"))
-    laptop.pyswarm("init", "--ssh", "root@m1", "--executor", "native", *SLOW_HEARTBEAT)
+    laptop.pyswarm("init", "--ssh", "root@m1", "--executor", "native")
     # The package starts the daemon at once, with the default executor.
     laptop.pyswarm("node", "add", "--package", str(build_package()), "--executor", "native", "root@w1")
     nodes = laptop.pyswarm("node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.EngineVersion}}").stdout
@@ -58,7 +58,7 @@ def test_first_example_runs_and_outlives_a_restart_of_the_unit(machines, laptop,
 
 def test_services_run_on_debian_13_with_its_own_podman_conmon_and_runtimes(machines, laptop, engine, tmp_path):
     m1 = machines.new("m1", has_engine=False, offers=PROGRAMS, debian_13=True)
-    laptop.pyswarm("init", "--ssh", "root@m1", "--executor", "native", *SLOW_HEARTBEAT)
+    laptop.pyswarm("init", "--ssh", "root@m1", "--executor", "native")
     assert m1.run("podman", "--version").stdout.startswith("podman version 5.")
     assert not m1.run("sh", "-c", "command -v dockerd", check=False).stdout
     deploy_first_example(laptop, engine, tmp_path, machines.addresses["m1"])

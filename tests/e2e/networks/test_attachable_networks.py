@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, SERVER, Container, containers
 from tests.support.waiting import wait_for
 
@@ -26,7 +26,7 @@ def back() -> Iterator[Cluster]:
     """
     with new_hosts(managers=1, workers=2, hardened=("m1",)) as hosts:
         hosts.host("m1").run("iptables", "-A", "INPUT", "-p", "udp", "--dport", "4790", "-j", "ACCEPT")
-        hosts.form(*SLOW_HEARTBEAT, "--data-path-port", "4790")
+        hosts.form("--data-path-port", "4790")
         hosts.pyswarm("m1", "network", "create", "--attachable", "--subnet", "10.9.0.0/24", "back")
         hosts.pyswarm("m1", "service", "create", "--name", "api", "--network", "back", "--mode", "global", *SERVER)
         yield hosts

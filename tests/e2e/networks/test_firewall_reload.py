@@ -8,7 +8,7 @@ import pytest
 
 from pyswarm.daemon.launch import LOG
 from tests.e2e.networks.firewall_host import SOON
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, accepts, fetch, new_hosts
+from tests.support.lab.cluster import Cluster, accepts, fetch, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -21,7 +21,7 @@ RESTART = "run `systemctl restart docker`"
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=0) as hosts:
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         hosts.pyswarm("m1", "network", "create", "--ipv6", "back")
         hosts.serve("web", 1, PORT, "m1", "--network", "back")
         hosts.answers(hosts.host("m1"), PORT, 1)

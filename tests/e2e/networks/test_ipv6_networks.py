@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import SERVER, containers
 from tests.support.waiting import wait_for
 
@@ -24,7 +24,7 @@ def pair() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
         for name, address in DATA_PATH.items():
             hosts.host(name).run("ip", "address", "add", f"{address}/24", "dev", "eth0")
-        hosts.init("m1", *SLOW_HEARTBEAT, "--data-path-addr", DATA_PATH["m1"])
+        hosts.init("m1", "--data-path-addr", DATA_PATH["m1"])
         hosts.join("w1", "worker", AdvertiseAddr=hosts.host("w1").address, DataPathAddr=DATA_PATH["w1"])
         hosts.pyswarm("m1", "network", "create", "--ipv6", "back")
         flags = ("--detach", "--mode", "global", "--network", "back")

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyswarm.tools.dev.hardened import REAL_SERVER
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import containers
 from tests.support.waiting import wait_for
 
@@ -29,7 +29,7 @@ def cluster() -> Iterator[Cluster]:
     """Return a cluster whose network `early` contains the address of w1's DNS server."""
     with new_hosts(managers=1, workers=1, hardened=["w1"]) as hosts:
         pools = ("--default-addr-pool", "10.100.7.0/24", "--default-addr-pool", "10.0.0.0/15")
-        hosts.init("m1", *SLOW_HEARTBEAT, *pools)
+        hosts.init("m1", *pools)
         assert subnet_of(hosts, "ingress") == "10.100.7.0/24"
         hosts.pyswarm("m1", "network", "create", "--subnet", "10.0.0.0/24", "early")
         add_vpn(hosts)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import ANSWER, SERVER, Container, containers, python
 from tests.support.lab.name_lookups import ASK, SERVE, Question, Reply, name_server, replies
 from tests.support.waiting import wait_for
@@ -87,7 +87,7 @@ def hosts() -> Iterator[Cluster]:
             outside.path(QUERIES).touch()
             outside.run("docker", "swarm", "init", "--advertise-addr", outside.address)
             outside.run("docker", "network", "create", "--driver", "overlay", "back")
-            found.form(*SLOW_HEARTBEAT, hosts=found.hosts[:2])
+            found.form(hosts=found.hosts[:2])
             found.pyswarm("m1", "network", "create", "--attachable", "back")
             found.pyswarm("m1", "network", "create", "--attachable", "--internal", "--ipv6", "inside")
             for name, flags in COMPARED.items():

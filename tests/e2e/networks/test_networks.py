@@ -16,7 +16,7 @@ from ingress.plan import START_TIME
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
 from tests.support.commands.pyswarm_here import pyswarm
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, ASK, ECHO, SERVER, TIMED_OUT, Talk, containers
 from tests.support.waiting import wait_for
 
@@ -83,7 +83,7 @@ def back(bare: Cluster, clean: set[str]) -> Cluster:
     The network `back` has the servers `db` and `round`, and the service `client` with a task on each node. The network
     `other` has the service `stranger`. The internal network `inside` has the service `closed`.
     """
-    bare.form(*SLOW_HEARTBEAT)
+    bare.form()
     for flags in (("back",), ("other",), ("--internal", "inside")):
         manage(bare, "network", "create", *flags)
     server = ("--replicas", "3", "--restart-delay", "0s", "--stop-grace-period", "1s", "--update-monitor", "1s")

@@ -17,7 +17,7 @@ from tests.e2e.power.damaged_images import (
     saved,
     suspend_daemon,
 )
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, Cluster, new_hosts
 from tests.support.lab.moves import catch
 from tests.support.lab.newer_engine import debian_13_engine, use_containerd_store
 from tests.support.lab.stored_images import push, runnable
@@ -30,7 +30,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 def cluster() -> Iterator[Cluster]:
     with new_hosts(1, 1, disk_size=DISK) as hosts:
         use_containerd_store(hosts.host("w1"))
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         yield hosts
 
 

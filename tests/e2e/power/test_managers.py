@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from tests.support.lab.cluster import CONFIG, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.routes import create_backend
 from tests.support.servers.pebble import run_pebble, serial_numbers
 from tests.support.waiting import wait_for
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 def cluster() -> Iterator[Cluster]:
     print(f"PYSWARM_POWER_SEED={SEED}")
     with new_hosts(3, 0, disk_size=2 << 30) as hosts:
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         create_backend(hosts, "web", "--route", "host=web.test,port=80")
         yield hosts
 

@@ -6,7 +6,7 @@ import pytest
 
 from pyswarm.tools.dev import Host, LabError, disk
 from tests.e2e.power.damaged_images import DISK, check_cut_in_a_pull
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 
 pytestmark = pytest.mark.lab
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.lab
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(1, 1, native=["w1"], disk_size=DISK) as hosts:
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         yield hosts
 
 

@@ -19,7 +19,7 @@ from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host
 from tests.e2e.power.power_shop import HOST, VOLUME, Ledger, Shop, visit
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PYSWARM, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.moves import catch, inspect
 from tests.support.servers.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import wait_for
@@ -155,7 +155,7 @@ def test_nothing_acknowledged_is_lost_and_no_task_has_a_damaged_file(tmp_path: P
     print(f"PYSWARM_POWER_SEED={SEED}", flush=True)
     rng, cuts = Random(SEED), Counter[str]()
     with new_hosts(1, 1, native=["w1"], disk_size=4 << 30) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         new_repository(tmp_path / "backups" / VOLUME)
         cluster.pyswarm("m1", "secret", "create", "keys", "-", input=CREDENTIALS)
         cluster.pyswarm("m1", "volume", "target", "create", "offsite", str(tmp_path / "backups"), "--secret", "keys")

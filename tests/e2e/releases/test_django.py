@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.databases import PASSWORD, Database, load_postgres
 from tests.support.lab.images import build_images, load_images
 from tests.support.lab.route_load import RouteLoad, route_load
@@ -69,7 +69,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     with new_hosts(managers=1, workers=1, on_disk=True, native=["w1"]) as cluster:
         load_postgres(cluster)
         load_images(cluster, {"m1": [base]})
-        cluster.form("--release-policy", "safe", *SLOW_HEARTBEAT)
+        cluster.form("--release-policy", "safe")
         with (laptop := Laptop(folder)).sshd(cluster.host("m1")) as server:
             project = Project(cluster, laptop, server.url, folder / "shop")
             project.write("0")

@@ -8,7 +8,7 @@ import pytest
 
 from core.settings.volumes import BACKUP, BACKUP_ON_MIGRATION
 from tests.e2e.unattended.cluster_actions import add_target
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -28,7 +28,7 @@ def stack_with(migration: str) -> bytes:
 
 def test_failed_migration_is_undone_and_none_runs_without_a_backup(tmp_path: Path) -> None:
     with new_hosts(1, 0) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         add_target(cluster, tmp_path / "offsite", "shop_data", "shop_log")
 
         def deploy(migration: str) -> str:

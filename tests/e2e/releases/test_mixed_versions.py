@@ -71,7 +71,7 @@ def test_release_waits_for_its_migration_and_is_reverted_on_a_worker_of_the_earl
 
     with new_hosts(managers=1, workers=1) as cluster:
         cluster.start_daemon_from(unpack(RELEASE_0_3, tmp_path / "released"), "w1")
-        cluster.form(*LONG_HEARTBEAT)
+        cluster.form()
         shop = Shop(cluster, tmp_path)
         for version in "12":
             shop.deploy(services(version), "--rollback-on-failure")

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e.unattended.cluster_actions import add_target
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -27,7 +27,7 @@ services:
 
 def test_only_the_migration_of_the_serving_release_runs_and_after_its_database(tmp_path):
     with new_hosts(1, 0) as cluster:
-        cluster.form(*SLOW_HEARTBEAT, "--release-policy", "safe")
+        cluster.form("--release-policy", "safe")
         out = cluster.host("m1").path("/srv/host")
         file = tmp_path / "compose.yml"
         for name, version in (("good", "1"), ("reverted", "1"), ("reverted", "2")):

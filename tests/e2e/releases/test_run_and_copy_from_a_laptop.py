@@ -16,7 +16,7 @@ from core.settings.one_offs import LEASE_SECONDS
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.e2e.releases.one_offs import compose_file, deploy_shop, jobs
 from tests.support.commands.pyswarm_cli import on_a_terminal
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PYSWARM, Cluster, ignoring_errors, new_hosts
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
@@ -29,7 +29,7 @@ both = pytest.mark.parametrize("name", HOSTS)
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(3, 1, native=["w1"]) as made:
-        made.form(*SLOW_HEARTBEAT)
+        made.form()
         deploy_shop(made, HOSTS)
         yield made
 

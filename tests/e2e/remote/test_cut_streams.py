@@ -19,7 +19,7 @@ import pytest
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
 from tests.e2e.releases.one_offs import SERVICES, deploy_shop, jobs
 from tests.e2e.teams.laptops import enable_gateway, new_token
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 from tests.support.servers.cutting_relay import CuttingRelay
 from tests.support.servers.versions import PROJECT, RELEASE_0_4, unpack
 from tests.support.system.ssh import Laptop
@@ -92,7 +92,7 @@ def node_relay(cluster):
     with closing(CuttingRelay((own_address, 0), (manager, 2377))) as relay:
         rule = f"OUTPUT -p tcp -d {manager} --dport 2377 -j DNAT --to {own_address}:{relay.address[1]}"
         cluster.host("w1").run("iptables", "-t", "nat", "-A", *rule.split())
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         deploy_shop(cluster)
         enable_gateway(cluster)
         yield relay

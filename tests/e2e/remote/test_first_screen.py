@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.support.lab.cluster import SLOW_HEARTBEAT, fetch
+from tests.support.lab.cluster import fetch
 from tests.support.manual import has_lines
 from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import laptop, machines
@@ -125,7 +125,6 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
     )
     laptop.program = str(laptop.folder / "bin/pyswarm")
     pyswarm(*init[1:])
-    pyswarm("update", *SLOW_HEARTBEAT)
     with ThreadPoolExecutor() as pool, (w1.disk / "var/lib/apt/lists/lock").open("w") as lock:
         fcntl.lockf(lock, fcntl.LOCK_EX)  # as cloud-init does after the first boot
         adding = pool.submit(pyswarm, *add[1:])

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, end, new_hosts
+from tests.support.lab.cluster import PYSWARM, end, new_hosts
 from tests.support.system.ssh import GROUP, MEMBER, OTHER_USER, Laptop
 from tests.support.waiting import wait_for
 
@@ -49,7 +49,7 @@ def test_member_of_the_group_deploys_with_one_login_and_others_are_refused(lapto
 
 def test_context_uses_another_manager_and_ctrl_c_leaves_no_ssh_process(laptop, tmp_path):
     with new_hosts(managers=3, workers=0) as cluster, ExitStack() as stack:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         servers = [stack.enter_context(laptop.sshd(host)) for host in cluster.hosts]
         laptop.pyswarm("context", "create", "shop", *(server.url for server in servers))
         laptop.pyswarm("context", "use", "shop")

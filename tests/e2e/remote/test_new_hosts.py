@@ -8,7 +8,7 @@ import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.commands.pyswarm_cli import on_a_terminal
-from tests.support.lab.cluster import PYSWARM, SERVE, SLOW_HEARTBEAT, fetch
+from tests.support.lab.cluster import PYSWARM, SERVE, fetch
 from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import laptop, machines
 from tests.support.system.ssh import PASSWORD
@@ -56,7 +56,6 @@ def test_hosts_become_nodes_once_and_no_token_is_in_a_command_line(machines, lap
     print(failed.stderr, created.stderr, created.stdout)
     assert f"nodes will connect to {machines.addresses['m1']} " in created.stderr
     assert m1.run("systemctl", "is-enabled", "pyswarm").stdout == "enabled\n"
-    laptop.pyswarm("update", *SLOW_HEARTBEAT)
     with command_lines() as seen:
         added = laptop.pyswarm("node", "add", "--role", "manager", "vagrant@m2")
     print(added.stderr)
@@ -89,7 +88,7 @@ async def test_package_is_installed_with_a_sudo_password_and_unsuitable_hosts_ar
     m1.run("chpasswd", input=f"vagrant:{PASSWORD}".encode())
     init = ("init", "--ssh", "vagrant@m1", "--package", package, "--autolock", "--default-addr-pool", "10.77.0.0/16")
     assert "run this command in a terminal" in laptop.run(*init).stderr
-    async with on_a_terminal([PYSWARM, *init, *SLOW_HEARTBEAT], laptop.environment) as terminal:
+    async with on_a_terminal([PYSWARM, *init], laptop.environment) as terminal:
         await terminal.shows("Password for sudo of vagrant on m1")
         terminal.press(f"{PASSWORD}\n".encode())
         assert await terminal.ended() == 0, terminal.text

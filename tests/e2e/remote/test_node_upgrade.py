@@ -134,7 +134,7 @@ def test_package_and_pip_upgrade_nodes_of_either_installation(machines, laptop, 
 def test_nodes_are_rebooted_and_their_cluster_is_recovered_on_a_new_host(machines, laptop, tmp_path):
     for name in ("m1", "w1", "spare"):
         machines.new(name).run("docker", "import", "-", "app", input=built_from_busybox())
-    laptop.pyswarm("init", "--ssh", "root@m1", "--dispatcher-heartbeat", "3s")
+    laptop.pyswarm("init", "--ssh", "root@m1")
     laptop.pyswarm("node", "add", "vagrant@w1")
     laptop.pyswarm("service", "create", *WEB, "--replicas", "2", "app", "sh", "-c", SERVE)
     db = ("--name", "db", "--mount", "src=data,dst=/data", "--stop-grace-period", "1s", "--no-resolve-image")

@@ -13,7 +13,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.support.data.passwords import BCRYPT, TWO
-from tests.support.lab.cluster import CONFIG, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.routes import create_backend, curl, wait_for_status
 from tests.support.servers.pebble import Pebble, run_pebble, serial_numbers, served
 from tests.support.waiting import wait_for
@@ -26,7 +26,7 @@ MACHINE = str(CONFIG.subnet[1])
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(3, 2) as hosts:
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         create_backend(hosts, "web", "--route", "host=web.test,port=80", "--constraint", "node.role==worker")
         yield hosts
 

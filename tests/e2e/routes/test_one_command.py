@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import CONFIG, SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import CONFIG, new_hosts
 from tests.support.lab.images import EXAMPLES
 from tests.support.lab.newer_engine import use_containerd_store
 from tests.support.lab.routes import curl
@@ -24,7 +24,7 @@ def test_folder_answers_over_https_on_all_hosts_after_one_command(tmp_path: Path
     with new_hosts(managers=3, workers=2, on_disk=True) as cluster:
         for name in ("m2", "w2"):
             use_containerd_store(cluster.host(name))
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         with run_pebble(str(CONFIG.subnet[1])) as pebble, laptop.sshd(cluster.host("m1")) as m1:
             pebble.point(HOST, *(host.address for host in cluster.hosts))
             cluster.pyswarm("m1", "router", "update", *pebble.flags, "--acme-accept-terms")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from core.settings.routes import ROUTER_NAME
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.route_load import route_load
 from tests.support.lab.routes import backend_flags, compose_backend, create_backend, wait_for_status
 from tests.support.lab.stored_images import engine_images
@@ -86,7 +86,7 @@ def test_access_log_is_turned_on_and_a_failing_default_image_is_given_up(tmp_pat
 
 def test_router_follows_drained_and_lost_nodes(tmp_path: Path) -> None:
     with new_hosts(3, 0) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         (file := tmp_path / "compose.yml").write_text(compose_file(placement={"constraints": ["node.hostname==m1"]}))
         cluster.pyswarm(cluster.follower(), "stack", "deploy", "-c", str(file), "shop")
         wait_for_one_task_on_each(cluster, "m1", "m2", "m3")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import HOST_NETWORK, PYSWARM, SLOW_HEARTBEAT, Cluster, ignoring_errors
+from tests.support.lab.cluster import HOST_NETWORK, PYSWARM, Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -19,7 +19,6 @@ LOST = 255
 @pytest.fixture(scope="module")
 def cluster(cluster: Cluster) -> Cluster:
     """Run the task web.1 on w1."""
-    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     placed = (*HOST_NETWORK, "--constraint", "node.hostname==w1")
     cluster.pyswarm("m1", "service", "create", "--name", "web", *placed, "busybox", "sleep", "100000")
     return cluster

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors
+from tests.support.lab.cluster import Cluster, ignoring_errors
 from tests.support.lab.load import load_on
 from tests.support.waiting import wait_for
 
@@ -20,7 +20,6 @@ SERVE = "mkdir /www; echo $VERSION > /www/index.html; httpd -f -p 80 -h /www & t
 
 @pytest.fixture(scope="module")
 def web(cluster: Cluster) -> Cluster:
-    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     flags = ("--replicas", str(REPLICAS), "--publish", f"{PORT}:80", "--restart-delay", "0s", "--env", "VERSION=one")
     rolling = ("--update-parallelism", "2", "--update-monitor", "1s", "--rollback-parallelism", "2")
     command = ("busybox", "sh", "-c", SERVE)
@@ -40,7 +39,6 @@ def versions(cluster: Cluster) -> set[str]:
 
 def test_no_request_fails_when_a_node_gets_its_first_published_task(cluster: Cluster) -> None:
     """A node learns of the other nodes only with this task. This test runs before `web` has tasks on every node."""
-    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     flags = ("--name", "single", "--publish", f"{PORT + 1}:80", "--env", "VERSION=m1")
     rolling = ("--update-order", "start-first", "--update-monitor", "1s", "--constraint", "node.hostname==m1")
     cluster.pyswarm("m1", "service", "create", *flags, *rolling, "busybox", "sh", "-c", SERVE)

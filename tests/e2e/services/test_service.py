@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, port_in_use
+from tests.support.lab.cluster import Cluster, fetch, ignoring_errors, port_in_use
 from tests.support.lab.containers import Container, containers, python
 from tests.support.system.namespaces import ask, ask_again, udp_client
 from tests.support.system.sctp import Association
@@ -39,7 +39,6 @@ print("reached")
 
 @pytest.fixture(scope="module")
 def web(cluster: Cluster) -> Cluster:
-    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     cluster.serve("web", 3, PORT)
     return cluster
 

@@ -7,7 +7,7 @@ import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import OWN_FOLDER
-from tests.support.lab.cluster import SLOW_HEARTBEAT, ignoring_errors, new_hosts
+from tests.support.lab.cluster import ignoring_errors, new_hosts
 from tests.support.lab.moves import catch, data_folder, inspect
 from tests.support.lab.project_stacks import Project
 from tests.support.servers.repositories import CREDENTIALS
@@ -22,7 +22,7 @@ QUICK_RESTART = {"restart_policy": {"delay": "0s"}}
 @pytest.fixture(scope="module")
 def cluster():
     with new_hosts(1, 2) as found:
-        found.form(*SLOW_HEARTBEAT)
+        found.form()
         yield found
 
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.e2e.teams.laptops import Laptop, enable_gateway
-from tests.support.lab.cluster import SLOW_HEARTBEAT, end, fetch, new_hosts
+from tests.support.lab.cluster import end, fetch, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -22,7 +22,7 @@ services:
 
 def test_each_stream_has_one_line_and_a_lost_manager_is_named() -> None:
     with new_hosts(2, 0) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         m1 = cluster.host("m1")
         m1.path("/srv/host/compose.yaml").write_text(COMPOSE)
         m1.run("pyswarm", "stack", "deploy", "-c", "/srv/host/compose.yaml", "shop", timeout=300)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 NODES = {"shop": "m1", "blog": "w1"}
@@ -31,7 +31,7 @@ networks: {{shared: {{external: true}}}}
 def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, Path]]:
     folder = tmp_path_factory.mktemp("teams")
     with new_hosts(1, 1, native=("w1",)) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         cluster.pyswarm("m1", "network", "create", "shared")
         limits = ("--max-memory=1G", "--max-cpus=4", "--default-pids=77", "--default-log-size=1M")
         for name, other in (("shop", "blog"), ("blog", "shop")):

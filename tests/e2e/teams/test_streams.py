@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e.teams.laptops import Laptop, enable_gateway
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 STACK = b"services: {web: {image: busybox, command: sleep 1000}}"
@@ -11,7 +11,7 @@ STACK = b"services: {web: {image: busybox, command: sleep 1000}}"
 
 def test_output_is_complete_if_input_is_left_unread() -> None:
     with new_hosts(1, 1) as cluster:
-        cluster.form(*SLOW_HEARTBEAT, hosts=cluster.hosts[:1])
+        cluster.form(hosts=cluster.hosts[:1])
         enable_gateway(cluster)
         cluster.host("m1").run("pyswarm", "stack", "deploy", "--resolve-image=never", "-c", "-", "shop", input=STACK)
         cluster.wait_running("shop_web", 1)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create, fingerprint, status
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.stored_images import push, runnable
 from tests.support.lab.volumes import volumes
 from tests.support.servers.receivers import TOKEN, web_hook
@@ -21,7 +21,7 @@ CRASHES = 'test -e /seen/once && echo later || echo "the cause"; touch /seen/onc
 
 def test_problem_is_reported_and_a_lost_cluster_comes_back(tmp_path: Path) -> None:
     with new_hosts(managers=2, workers=0) as cluster, web_hook(GATEWAY) as hook:
-        cluster.form(*SLOW_HEARTBEAT, "--log-limit", "1m", hosts=cluster.hosts[:1])
+        cluster.form("--log-limit", "1m", hosts=cluster.hosts[:1])
         cluster.pyswarm("m1", "notify", "add", "team", "-", input=hook.url.encode())
         cluster.pyswarm("m1", "notify", "add", "--heartbeat", "watch", hook.heartbeat_url)
         create(cluster, "loop", CRASHES, "--mount", "src=seen,dst=/seen,volume-label=pyswarm.volume.placement=any")

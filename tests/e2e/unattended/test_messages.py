@@ -10,7 +10,7 @@ import pytest
 
 from core.linux.filesystems import space_of
 from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import power_on, volumes
 from tests.support.servers.pebble import run_pebble
 from tests.support.servers.receivers import TOKEN, mail_server, web_hook
@@ -50,7 +50,7 @@ def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None
     with new_hosts(managers=3, workers=1, disk_size=1 << 30) as cluster, ExitStack() as stack:
         hook, mail = stack.enter_context(web_hook(GATEWAY)), stack.enter_context(mail_server(GATEWAY))
         pebble = stack.enter_context(run_pebble(GATEWAY))
-        cluster.form(*SLOW_HEARTBEAT, "--release-policy", "safe")
+        cluster.form("--release-policy", "safe")
         cluster.pyswarm("m1", "router", "update", *pebble.flags, "--acme-accept-terms")
         add_target(cluster, own, "_cluster")
         cluster.pyswarm("m1", "update", "--backup", "own every=1d")

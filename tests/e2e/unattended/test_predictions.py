@@ -5,7 +5,7 @@ import time
 import pytest
 
 from tests.e2e.unattended.cluster_actions import create, status
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import power_on, wait_for_state
 from tests.support.waiting import wait_for
 
@@ -19,7 +19,7 @@ def counts(cluster: Cluster, manager: str) -> dict[str, int]:
 
 def test_each_loss_costs_what_status_has_predicted() -> None:
     with new_hosts(managers=3, workers=1) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         memory = cluster.nodes()["w1"]["Description"]["Resources"]["MemoryBytes"]
         cluster.pyswarm("m1", "node", "update", "--label-add", "gpu=yes", "w1")
         services = {

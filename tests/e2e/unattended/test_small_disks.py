@@ -8,7 +8,7 @@ import pytest
 
 from core.linux.filesystems import space_of
 from tests.e2e.unattended.cluster_actions import create, status
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PYSWARM, Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(7200)]
@@ -36,7 +36,7 @@ def test_disks_stay_below_the_limit_and_five_releases_can_be_restored(tmp_path: 
     (tmp_path / "compose.yml").write_text(COMPOSE)
     (tmp_path / "Dockerfile").write_text(DOCKERFILE)
     with new_hosts(managers=1, workers=2, native=["w2"], disk_size=DISK) as cluster:
-        cluster.form(*SLOW_HEARTBEAT, "--release-history", "5")
+        cluster.form("--release-history", "5")
         m1, fullest = cluster.host("m1"), dict.fromkeys(("m1", "w1", "w2"), 0.0)
         own = b"FROM busybox\nRUN echo own >/own\n"
         m1.run("env", "DOCKER_BUILDKIT=1", "/usr/bin/docker", "build", "-t", "own", "-", input=own)
@@ -69,7 +69,7 @@ def test_disks_stay_below_the_limit_and_five_releases_can_be_restored(tmp_path: 
 
 def test_full_disk_of_the_only_manager_names_its_cause_which_can_be_removed() -> None:
     with new_hosts(managers=1, workers=0, disk_size=512 << 20) as cluster:
-        cluster.form(*SLOW_HEARTBEAT, "--log-limit", "0")
+        cluster.form("--log-limit", "0")
         create(cluster, "talker", "base64 -w 10000 /dev/urandom")
         folder = cluster.host("m1").path("/var/lib/pyswarm")
         wait_for("the disk is full", lambda: shutil.disk_usage(folder).free < 64 << 10, 300)

@@ -9,7 +9,7 @@ import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.e2e.unattended.cluster_actions import create, status
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import PYSWARM, Cluster, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -25,7 +25,7 @@ volumes:
 @pytest.fixture(scope="module")
 def server() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=0, disk_size=512 << 20) as cluster:
-        cluster.form(*SLOW_HEARTBEAT, "--release-history", "5")
+        cluster.form("--release-history", "5")
         yield cluster
 
 

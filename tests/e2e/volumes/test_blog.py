@@ -14,7 +14,7 @@ import pytest
 from pyswarm.tools.dev import Host
 from tests.e2e.unattended.cluster_actions import add_target, replace_hosts
 from tests.support.lab.blog import POST, Browser, has_database, write_post
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.lab.volumes import (
     containers_of,
@@ -40,7 +40,7 @@ def cluster() -> Iterator[Cluster]:
     build_images(*IMAGES)
     with new_hosts(managers=3, workers=0, on_disk=True) as hosts:
         load_images(hosts, {host.name: IMAGES for host in hosts.hosts})
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         yield hosts
 
 

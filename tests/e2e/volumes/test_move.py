@@ -13,7 +13,7 @@ import pytest
 
 from pyswarm.tools.dev import Host, LabError
 from tests.support.data.file_trees import MEGABYTE, describe, fill, mapped, overwrite_secretly
-from tests.support.lab.cluster import HOST_NETWORK, LONG_HEARTBEAT, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.databases import Database, create_postgres, postgres_cluster
 from tests.support.lab.moves import catch, copy_folder, data_folder, inspect, limited, receives, wait_for_end
 from tests.support.lab.volumes import wait_for_explanation
@@ -80,7 +80,7 @@ def test_drain_stops_a_pinned_task_and_moves_a_gigabyte_under_load() -> None:
 def test_move_keeps_attributes_and_writes_between_the_rounds(on_disk: bool) -> None:
     wait_at_stop = "trap 'touch /data/stopping' TERM; while :; do sleep 9999 & wait; done"
     with new_hosts(1, 1, on_disk) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         flags = ("--name", "app", "--mount", f"source={NAME},target=/data", "--stop-grace-period", "5m", *HOST_NETWORK)
         cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sh", "-c", wait_at_stop)
         source, target = home_and_others(cluster)

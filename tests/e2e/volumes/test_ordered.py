@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import Container
 from tests.support.waiting import wait_for
 
@@ -24,7 +24,7 @@ _SERVICE = (
 @pytest.fixture
 def hosts() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         hosts.pyswarm("m1", "network", "create", "back")
         yield hosts
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import new_hosts
 from tests.support.lab.databases import create_postgres, load_postgres
 from tests.support.lab.volumes import containers_of, node_of, volumes, wait_for_explanation
 
@@ -15,7 +15,7 @@ def test_task_of_a_restored_cluster_waits_until_the_node_with_its_data_joins_aga
     backup, passphrase = ("--passphrase-file", "-", str(tmp_path / "backup")), b"correct horse battery staple"
     with new_hosts(managers=2, workers=1) as cluster:
         load_postgres(cluster)
-        cluster.form(*SLOW_HEARTBEAT, hosts=[cluster.host("m1"), cluster.host("w1")])
+        cluster.form(hosts=[cluster.host("m1"), cluster.host("w1")])
         database = create_postgres(cluster, "db", 5432, "data", "--constraint", "node.hostname!=m1")
         with database.writing() as writer:
             cluster.pyswarm("m1", "backup", *backup, input=passphrase)

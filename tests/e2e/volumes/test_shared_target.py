@@ -6,7 +6,7 @@ from subprocess import PIPE
 
 import pytest
 
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, Cluster, new_hosts
 from tests.support.lab.volumes import volumes
 from tests.support.servers.repositories import CREDENTIALS, new_repository, start_restic
 from tests.support.waiting import wait_for
@@ -53,7 +53,7 @@ def test_own_backups_outlast_mistakes_and_are_the_ones_that_come_back(tmp_path: 
 
 
 def start_database(cluster: Cluster, host: str, target: Path) -> None:
-    cluster.pyswarm(host, "init", "--advertise-addr", "eth0", *SLOW_HEARTBEAT)
+    cluster.pyswarm(host, "init", "--advertise-addr", "eth0")
     cluster.pyswarm(host, "secret", "create", "keys", "-", input=CREDENTIALS)
     cluster.pyswarm(host, "volume", "target", "create", "--secret=keys", "--min-keep=7d", "nas", str(target))
     mount = "src=data,dst=/data,volume-label=pyswarm.volume.backup=nas keep=30"

@@ -5,7 +5,7 @@ import pytest
 from core.errors import PyswarmError
 from pyswarm.tools.dev import OWN_FOLDER
 from tests.support.data.file_trees import describe, fill
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, new_hosts
 from tests.support.lab.moves import data_folder, inspect
 from tests.support.servers.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import wait_for
@@ -19,7 +19,7 @@ WRITE_AT_STOP = "trap 'hostname >> /data/stopped; exit' TERM; sleep 10000 & wait
 @pytest.fixture(scope="module")
 def hosts():
     with new_hosts(1, 1) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         yield cluster
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev.init import OWN_FOLDER
-from tests.support.lab.cluster import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -26,7 +26,7 @@ CLIENTS = ("docker", "pyswarm")
 @pytest.fixture(scope="module")
 def hosts() -> Iterator[Cluster]:
     with new_hosts(3, 1) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         cluster.host("w1").run("mkdir", "-p", FOLDER)
         yield cluster
 

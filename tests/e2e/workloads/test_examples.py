@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster import Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.waiting import wait_for
 
@@ -19,7 +19,7 @@ def cluster() -> Iterator[Cluster]:
     build_images("mariadb")
     with new_hosts(managers=1, workers=0) as hosts:
         load_images(hosts, {"m1": ["mariadb"]})
-        hosts.form(*SLOW_HEARTBEAT)
+        hosts.form()
         yield hosts
 
 

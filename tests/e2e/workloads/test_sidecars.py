@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import psutil
 import pytest
 
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, end, fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PYSWARM, Cluster, end, fetch, ignoring_errors, new_hosts
 from tests.support.lab.load import load_on
 from tests.support.lab.native_hosts import leftovers
 from tests.support.lab.stored_images import layer_of, push, runnable
@@ -40,7 +40,7 @@ class Pair(NamedTuple):
 @pytest.fixture(scope="module")
 def hosts() -> Iterator[Cluster]:
     with new_hosts(3, 0, native=(NATIVE,)) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form()
         yield cluster
 
 

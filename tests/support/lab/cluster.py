@@ -61,13 +61,13 @@ _CALLS = (
 HOST_NETWORK = ("--network", "host")
 """For services whose network does not matter: containers without a network of their own take half the CPU time."""
 SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
-"""Keeps a busy node ready, for tests that may wait until a node is down."""
+"""Keeps a busy node ready under a leader of an earlier version, which stops the tasks of a node that is down."""
 LONG_HEARTBEAT = ("--dispatcher-heartbeat", "20s")
-"""Keeps a node ready, and its tasks in place, while its daemon restarts. Under load, that may take half a minute."""
+"""Keeps a node ready while its daemon restarts, so that its tasks get no replacements."""
 SWARM_POLICY = ("--release-policy", "swarm", "--release-history", "0")
 """The settings of an upgraded cluster, with which deployments are quick. Tests of `safe` give their own flags."""
 SILENCE = 10.0
-"""With `SLOW_HEARTBEAT`, a node is down after this many seconds without a heartbeat."""
+"""A node is down after this many seconds without a heartbeat, also with `SLOW_HEARTBEAT`."""
 
 
 class Cluster:
@@ -271,13 +271,14 @@ class Cluster:
 
     @contextmanager
     def long_heartbeat(self) -> Iterator[None]:
-        """Replace `SLOW_HEARTBEAT` with `LONG_HEARTBEAT` for the duration of the context."""
+        """Use `LONG_HEARTBEAT` for the duration of the context."""
+        former = self.api("m1").get("/swarm")["Spec"]["Dispatcher"]["HeartbeatPeriod"]
         self.pyswarm("m1", "update", *LONG_HEARTBEAT)
         time.sleep(SILENCE / 2)  # the next heartbeat sets the longer deadline
         try:
             yield
         finally:
-            self.pyswarm("m1", "update", *SLOW_HEARTBEAT)
+            self.pyswarm("m1", "update", "--dispatcher-heartbeat", f"{former}ns")
 
     def follower(self) -> str:
         leader = self.leader()

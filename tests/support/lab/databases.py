@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from itertools import count, pairwise
 
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.images import build_images, load_images
 from tests.support.waiting import wait_for
 
@@ -28,7 +28,7 @@ def postgres_cluster(managers: int, workers: int, *settings: str, on_disk: bool 
     """Create a cluster whose hosts have the image. `settings` are further flags of `pyswarm init`."""
     with new_hosts(managers, workers, on_disk) as cluster:
         load_postgres(cluster)
-        cluster.form(*SLOW_HEARTBEAT, *settings)
+        cluster.form(*settings)
         yield cluster
 
 

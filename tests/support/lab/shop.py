@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import PYSWARM, Cluster, new_hosts
 from tests.support.lab.route_load import unverified_tls
 from tests.support.waiting import wait_for
 
@@ -154,5 +154,5 @@ class Shop:
 def safe_cluster(managers: int = 3) -> Iterator[Cluster]:
     """Create a cluster with the policy `safe`, and with a native worker."""
     with new_hosts(managers=managers, workers=1, native=["w1"]) as cluster:
-        cluster.form("--release-policy", "safe", "--release-history", "5", *SLOW_HEARTBEAT)
+        cluster.form_with_defaults()
         yield cluster

@@ -16,6 +16,9 @@ from core.clock import SECOND
 from pyswarm.client.connection import Client
 from pyswarm.tools.dev import Host
 
+_STALL_AFTERMATH = 15.0
+"""Seconds in which a node that is back from a stall connects again, and stops the tasks that it has lost."""
+
 
 def one_replica(target: Target) -> dict[str, Any]:
     api = target.api(target.leader())
@@ -64,28 +67,74 @@ def _bare_engines(hosts: Sequence[Host], count: int) -> float:
 
 def worker_lost(target: Target) -> dict[str, Any]:
     """Measure the seconds from a worker's power cut until all replicas run on other nodes."""
-    api = target.api(target.leader())
-    seconds = []
-    for number in range(3):
-        service = target.create(api, f"moving-{number}", 10)
-        target.wait(lambda service=service: target.running(api, service) == 10, pause=0.05)
-        victim = target.lab.host("w2")
-        lost = next(n["ID"] for n in api.get("/nodes") if n["Description"]["Hostname"] == "w2")
-        begin = time.monotonic()
-        victim.poweroff()
+    return {"s": summary([_replace_after_power_cut(target, f"moving-{number}", 10) for number in range(3)])}
 
-        def moved(service: str = service, lost: str = lost) -> bool:
-            tasks = target.tasks(api, service)
-            alive = [t for t in tasks if t["Status"]["State"] == "running" and t["DesiredState"] == "running"]
-            return len(alive) == 10 and all(task["NodeID"] != lost for task in alive)
 
-        target.wait(moved, pause=0.02)
-        seconds.append(time.monotonic() - begin)
-        victim.boot()
-        victim.wait_for_engine()
-        target.wait(lambda: target.count_ready() == len(target.hosts), pause=0.1)
-        target.remove(api, service)
+def single_task_lost(target: Target) -> dict[str, Any]:
+    """Measure `worker_lost` for a service with one replica, which is stop-first by default."""
+    on_worker = {"Constraints": ["node.role==worker"]}
+    seconds = [_replace_after_power_cut(target, f"single-{number}", 1, Placement=on_worker) for number in range(3)]
     return {"s": summary(seconds)}
+
+
+def _replace_after_power_cut(target: Target, name: str, replicas: int, **template: Any) -> float:
+    """Create a service, and cut the power of a worker that has its tasks. Return the seconds until all run again."""
+    api = target.api(target.leader())
+    service = _run_service(target, api, name, replicas, **template)
+    used = {task["NodeID"] for task in target.tasks(api, service)}
+    lost = next(node for node in api.get("/nodes") if node["ID"] in used and node["Spec"]["Role"] == "worker")
+    victim = target.lab.host(lost["Description"]["Hostname"])
+    begin = time.monotonic()
+    victim.poweroff()
+
+    def moved() -> bool:
+        tasks = target.tasks(api, service)
+        alive = [t for t in tasks if t["Status"]["State"] == "running" and t["DesiredState"] == "running"]
+        return sum(task["NodeID"] != lost["ID"] for task in alive) == replicas
+
+    target.wait(moved, pause=0.02)
+    seconds = time.monotonic() - begin
+    victim.boot()
+    victim.wait_for_engine()
+    target.wait(lambda: target.count_ready() == len(target.hosts), pause=0.1)
+    target.remove(api, service)
+    return seconds
+
+
+def stall(seconds: float, target: Target) -> dict[str, Any]:
+    """Count the containers of a worker that are stopped after its daemon was suspended for `seconds`.
+
+    In each of three rounds, each node has one of a service's replicas and one service with a single task.
+    """
+    api = target.api(target.leader())
+    victim = target.lab.host("w2")
+    containers = 0
+    killed = 0
+    for number in range(3):
+        services = []
+        for index, replicas in enumerate([len(target.hosts)] + [1] * len(target.hosts)):
+            services.append(_run_service(target, api, f"stalled-{number}-{index}", replicas))
+        before = _running_containers(victim)
+        target.stall_daemon(victim, seconds)
+        time.sleep(_STALL_AFTERMATH)
+        target.wait(lambda: target.count_ready() == len(target.hosts), pause=0.1)
+        containers += len(before)
+        killed += len(before - _running_containers(victim))
+        for service in services:
+            target.remove(api, service)
+        target.wait(lambda: not _running_containers(victim), pause=0.1)
+    return {"containers": containers, "killed": killed}
+
+
+def _run_service(target: Target, api: Client, name: str, replicas: int, **template: Any) -> str:
+    """Create a service, wait until its tasks run, and return its id."""
+    service = target.create(api, name, replicas, **template)
+    target.wait(lambda: target.running(api, service) == replicas, pause=0.05)
+    return service
+
+
+def _running_containers(host: Host) -> set[str]:
+    return {container["Id"] for container in engine_of(host).get("/containers/json")}
 
 
 def worker_lost_same_heartbeat(target: Target) -> dict[str, Any]:
@@ -163,6 +212,9 @@ MEASURES: dict[str, Measure] = {
     "fifty_replicas": fifty_replicas,
     "worker_lost": worker_lost,
     "worker_lost_same_heartbeat": worker_lost_same_heartbeat,
+    "single_task_lost": single_task_lost,
+    "stall_4s": partial(stall, 4),
+    "stall_10s": partial(stall, 10),
     "leader_killed": leader_killed,
 }
 

@@ -62,6 +62,15 @@ class Target(ABC):
     def kill_daemon(self, host: Host) -> None:
         os.kill(self.pids(host)[0], signal.SIGKILL)
 
+    def stall_daemon(self, host: Host, seconds: float) -> None:
+        """Suspend the daemon, which is `dockerd` for Docker's swarm mode. Its containers keep running."""
+        daemon = self.pids(host)[0]
+        os.kill(daemon, signal.SIGSTOP)
+        try:
+            time.sleep(seconds)
+        finally:
+            os.kill(daemon, signal.SIGCONT)
+
     @abstractmethod
     def start_daemon(self, host: Host) -> None: ...
 

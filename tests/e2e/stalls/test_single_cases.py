@@ -94,6 +94,8 @@ def visitors(cluster: Cluster, *paths: str) -> Iterator[None]:
             for path in paths
         }
         wait_for_responses(by_target.values())
+        early = sum(len(one.failures) for one in by_target.values())
+        print(f"{early} requests failed before the stall or drain")  # pytest shows this after a failure
         yield
         wait_for_responses(by_target.values())
     failures = [f"{target}: {Counter(one.failures)}" for target, one in by_target.items() if one.failures]

@@ -11,6 +11,7 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.settings.routes import is_router
 from manager.queries.nodes import must_leave
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import ended_by_itself, label_of, newest, was_placed
@@ -46,6 +47,8 @@ def silence_endured_by(view: View, task: Task) -> Silence:
     service = _main_service_of(view, task)
     if service is None:
         return Silence.SHORT
+    if is_router(task):  # a new router could not reach the last tasks on the silent node, which does not know it
+        return Silence.LONG
     is_never_replaced = service.spec.mode is ServiceMode.GLOBAL or _restart_condition(service) is RestartCondition.NONE
     return Silence.LONG if is_never_replaced or runs_to_its_end(view, task) else Silence.SHORT
 

@@ -16,6 +16,7 @@ from core.model import (
     Image,
     LogDriver,
     Node,
+    NodeState,
     Rebalance,
     RestartPolicy,
     Role,
@@ -32,7 +33,7 @@ from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, is_router
 from core.settings.service import settings_of
 from manager.images.holders import copies_of
 from manager.orchestrator.update_status import is_under_way
-from manager.queries.nodes import is_lost, is_usable, node_changed
+from manager.queries.nodes import is_usable, node_changed
 from manager.queries.tasks import example_task, is_live
 from manager.routing.image import build_of, default_image, failed_image, give_up_failed_image, lacks_image
 from manager.routing.ports import port_conflict, router_ports
@@ -203,7 +204,8 @@ def _suitable_nodes(view: View, service: Service) -> Iterator[Node]:
     for node in view.nodes():
         keeps_task = node.spec.availability is Availability.PAUSE and node.id in occupied
         is_available = node.spec.availability is Availability.ACTIVE or keeps_task
-        if is_available and not is_lost(node) and objection_of(NodeInfo(node), wanted, filters) is None:
+        is_given_up = node.status.state is NodeState.DOWN and not node.status.silence
+        if is_available and not is_given_up and objection_of(NodeInfo(node), wanted, filters) is None:
             yield node
 
 

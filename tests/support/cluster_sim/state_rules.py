@@ -23,6 +23,7 @@ from core.model import (
     Volume,
 )
 from core.model.secrets_and_configs import key_of, references_of
+from core.settings.routes import is_router
 from core.settings.volumes import without_volume_settings
 from manager.queries.waits import is_migration
 from manager.state.store import Commit, EventKind, Slot, slot_of
@@ -135,7 +136,7 @@ class StateRules:
             return main.is_leaving or runs_once
         policy = service.spec.task.restart
         is_irreplaceable = runs_once or not task.slot or (policy and policy.condition is RestartCondition.NONE)
-        end = node.status.down_since + (300 if is_irreplaceable else 20) * SECOND
+        end = node.status.down_since + (300 if is_irreplaceable or is_router(task) else 20) * SECOND
         return self._cluster.now <= max(end, self._cluster.led_since + 10 * SECOND)
 
     def slots_are_unique(self) -> None:

@@ -240,3 +240,13 @@ def test_router_settles_after_any_changes(seed: int) -> None:
     assert "" not in nodes
     assert len(set(nodes)) == len(nodes) >= min(usable, router_of(cluster.store).spec.replicas or 3)
     assert not is_under_way(cluster.store, cluster.router)
+
+
+def test_router_of_a_silent_node_gets_no_replacement_that_the_node_would_not_know() -> None:
+    cluster = RouterCluster(5).with_route()
+    before = cluster.live(cluster.router.id)
+    cluster.miss_heartbeats(before[0].node_id)
+    cluster.wait(299)
+    assert [task.id for task in cluster.live(cluster.router.id)] == [task.id for task in before]
+    cluster.wait(2)
+    assert len(set(cluster.router_nodes()) - {before[0].node_id}) == len(before)

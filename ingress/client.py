@@ -243,6 +243,7 @@ class RelayPorts:
                 await self._send_plan()
             await self.dns.connect(channel)
         self._connected.set()
+        await process.protect(channel.relay_pid)
 
     async def _start_relay(self, sockets: Sequence[socket.socket]) -> Channel:
         pid = await process.spawn(self._path, self._settings, sockets, self._credentials.timeout_factor)

@@ -11,6 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from core.errors import Unavailable
+from core.linux.priority import protect_from_oom_killer
+from core.linux.systemd import reserve_for_relay
 from core.logs import logger
 from core.transport.pipes import reading
 from ingress.control import READY, Settings
@@ -33,6 +35,12 @@ async def spawn(
     """
     files = [sock.fileno() for sock in sockets]
     return await start("relay", _command(control, settings, files), files, READY, timeout_factor * START_LIMIT)
+
+
+async def protect(relay_pid: int) -> None:
+    """Let the relay outlive a task that takes all memory or CPU. An earlier version may have started the relay."""
+    protect_from_oom_killer(relay_pid)
+    await asyncio.to_thread(reserve_for_relay, relay_pid)
 
 
 async def start(name: str, command: list[str], files: Sequence[int], ready: str, limit: float) -> int:

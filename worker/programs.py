@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from subprocess import PIPE, Popen
 
+from core.linux.priority import remove_protection
 from core.transport.pipes import reading
 
 DIES_WITH_DAEMON = ("setpriv", "--pdeathsig", "KILL")
@@ -45,15 +46,18 @@ async def started(
     cwd: Path = Path("/"),
     environment: Mapping[str, str] | None = None,
     stdin: int = PIPE,
+    is_protected: bool = False,
 ) -> AsyncIterator[Program]:
     """Run the program during the block, in a session without a terminal. Raises OSError.
 
     Without `stdin`, its input stays open and empty. If it still runs after the block, it gets SIGINT, and SIGKILL after
-    `grace` seconds.
+    `grace` seconds. It keeps the daemon's CPU priority and OOM score only with `is_protected`.
     """
     process = Popen(  # noqa: ASYNC220 - it does not wait
         command, stdin=stdin, stdout=PIPE, stderr=PIPE, cwd=cwd, env=environment, start_new_session=True
     )
+    if not is_protected:
+        remove_protection(process.pid)
     assert process.stdout and process.stderr  # noqa: PT018
     with process.stdin or nullcontext(), reading(process.stdout) as stdout, reading(process.stderr) as stderr:
         program = Program(process, stdout, stderr)

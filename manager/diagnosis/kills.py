@@ -1,15 +1,16 @@
-"""Findings about tasks that were killed because they had not stopped within their grace period."""
+"""Findings about tasks that were killed: after their grace period, or because their node ran out of memory."""
 
 from collections.abc import Iterator
 
 from core.clock import SECOND
-from core.model import ContainerSpec, Service, Task, TaskState
+from core.model import ContainerSpec, Service, Task, TaskState, TeamSpec
 from core.settings import kills
 from core.settings.defaults import grace_period
+from core.settings.teams import limits_of
 from core.units import format_duration
-from manager.diagnosis.remedies import failed_at
+from manager.diagnosis.remedies import failed_at, lacked_host_memory, remedy
 from manager.queries.finding import Code, Finding, Severity
-from manager.queries.tasks import label_of, newest
+from manager.queries.tasks import host_of, label_of, newest
 from manager.state.store import View
 
 RECENT = 900 * SECOND
@@ -34,6 +35,23 @@ def of_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
     if len(killed) > 1:
         message = f"{len(killed)} tasks did not stop in time; {message}"
     yield Finding(Code.KILLED, Severity.WARNING, message, _remedy(task, service.spec.task.container))
+
+
+def of_memory_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
+    """Yield a finding if a node has recently killed one of the service's tasks to get memory, until a limit is set.
+
+    The kernel kills the largest process, so this service has most probably caused the shortage.
+    """
+    if limits_of(TeamSpec(), service.spec.task).memory_bytes:
+        return
+    failed = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.FAILED)
+    killed = [task for task in failed if now - failed_at(task) < RECENT and lacked_host_memory(view, task)]
+    if not killed:
+        return
+    task = max(killed, key=failed_at)
+    message = f"{host_of(view, task)} ran out of memory, and killed its largest process, in {label_of(view, task)}"
+    words, command = remedy(view, task)
+    yield Finding(Code.OUT_OF_MEMORY, Severity.WARNING, message, words, command=command)
 
 
 def of_killed_task(view: View, task: Task) -> Finding:

@@ -264,6 +264,13 @@ def exceeded_default(view: View, task: Task) -> str:
     return f"the service has no memory limit, so it gets its team's default, {format_size(limit)}" * (own != limit)
 
 
+def lacked_host_memory(view: View, task: Task) -> bool:
+    """Return whether the kernel has killed the task for lack of memory, although the task had no limit."""
+    if _template(task) is not _OUT_OF_MEMORY:
+        return False
+    return not limits_of(TeamSpec(), task.spec).memory_bytes and not exceeded_default(view, task)
+
+
 def _template(task: Task) -> str | Remedy:
     if task.status.state is TaskState.COMPLETE and not task.status.err:
         return _RUN_ONCE if STACK in task.spec.container.labels else _USE_A_JOB

@@ -11,7 +11,7 @@ from core.words import pluralize
 from manager.diagnosis import sidecars
 from manager.diagnosis.failures import failures, not_restarted
 from manager.diagnosis.hidden_files import of_hidden_files
-from manager.diagnosis.kills import of_kills
+from manager.diagnosis.kills import of_kills, of_memory_kills
 from manager.diagnosis.moves import moves
 from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_on_down_node, is_waiting, lost_nodes, main_reason, unplaced
@@ -33,7 +33,7 @@ from manager.storage.volumes import findings
 from manager.teams import policy
 from manager.workloads.cron_findings import of_cron_job
 
-_ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK, Code.KILLED)
+_ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK, Code.KILLED, Code.OUT_OF_MEMORY)
 """The usual remedies for these kinds change the service, which users cannot do with the router."""
 _OF_ROUTER = f"read `pyswarm service logs {ROUTER_NAME}`; `pyswarm router update` changes its image or restarts it"
 
@@ -75,6 +75,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if not is_sidecar(service):
         found += _replicas(view, service, live, found)
     found += of_kills(view, service, now)
+    found += of_memory_kills(view, service, now)
     found += of_hidden_files(service, up_to_date)
     if any(item.severity is Severity.ERROR for item in found):
         # The next task of a crash loop is always about to start, or has just started.

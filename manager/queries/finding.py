@@ -46,6 +46,8 @@ class Code(StrEnum):
     """Tasks have ended, and the restart policy does not replace them."""
     KILLED = "killed"
     """In the last 15 minutes, a task was killed because it had not stopped within its grace period."""
+    OUT_OF_MEMORY = "out-of-memory"
+    """In the last 15 minutes, a node ran out of memory, and its kernel killed a task without a memory limit."""
     STARTING = "starting"
     """Tasks have a node, but do not run yet."""
     NOT_READY = "not-ready"
@@ -148,7 +150,7 @@ class Code(StrEnum):
 
 OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
 """These findings quote a node's reports, which name the objects of all teams."""
-ADVISORIES = (Code.KILLED, Code.HIDDEN_FILES)
+ADVISORIES = (Code.KILLED, Code.OUT_OF_MEMORY, Code.HIDDEN_FILES)
 """These warnings never explain why tasks do not run."""
 
 

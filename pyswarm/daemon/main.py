@@ -16,6 +16,8 @@ from core.event_loop import run_on_event_loop
 from core.faults import keep_all_running, keep_running
 from core.interpreter import tune_interpreter
 from core.late_imports import import_late
+from core.linux.priority import protect_own_process
+from core.linux.systemd import reserve_daemon_memory
 from core.model import Gateway
 from pyswarm.daemon.api.app import make_app, make_discovery_app
 from pyswarm.daemon.config import DaemonConfig
@@ -30,8 +32,6 @@ from worker.executor.factory import backend_module
 from worker.executor.sockets import Kind
 
 __all__ = ["DaemonConfig", "run"]
-
-_NICENESS = -10
 
 _RESUME_WAIT = 10.0
 """The longest time in seconds for which the calls of tasks wait while the node's services start."""
@@ -67,7 +67,7 @@ _MESSAGES_PER_TIMEOUT = 4
 def run(config: DaemonConfig) -> int:
     """Run the daemon until SIGTERM or SIGINT. Return the process's exit status."""
     faulthandler.enable(2)  # otherwise a crash in a C library would leave nothing in the log
-    _raise_priority()
+    protect_own_process()
     _raise_file_limit()
     tune_interpreter()
     logs.configure("json" if config.log_format == "json" else "human", config.log_level)
@@ -81,15 +81,6 @@ def run(config: DaemonConfig) -> int:
         log.critical("the daemon cannot start", reason=f"{error}; the daemon must be able to write to {folders}")
         return 1
     return 0
-
-
-def _raise_priority() -> None:
-    """Give this process a higher CPU priority than containers have, if permitted.
-
-    With equal priorities, busy containers could delay a manager's heartbeats until the manager counts as unreachable.
-    """
-    with suppress(PermissionError):
-        os.setpriority(os.PRIO_PROCESS, 0, _NICENESS)
 
 
 def _raise_file_limit() -> None:
@@ -138,6 +129,7 @@ async def _serve(config: DaemonConfig) -> None:
             "the server of the tasks' sockets": lambda: _serve_tasks(state.sockets, server, discovery, node, resuming),
             "the check of the node's address": node.follow_address,
             "the check for a clone": node.stop_if_cloned,
+            "the reservation of memory": lambda: asyncio.to_thread(reserve_daemon_memory),
             "the gateway": lambda: _run_gateway(node, config),
             "the loading of modules": lambda: load_remaining_modules(_LOAD_DELAY, config.executor),
         }

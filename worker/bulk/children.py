@@ -16,6 +16,7 @@ from typing import IO, NoReturn
 import uvloop
 
 from core.errors import Internal, PyswarmError, Unavailable
+from core.linux.priority import THIS_PROCESS, remove_protection
 from worker.bulk.messages import Message, failure, pack, unpack
 
 CONNECTION = 3
@@ -113,7 +114,7 @@ def main(work: Callable[[Message, Daemon], Awaitable[None]]) -> None:
     """Run `work` with the daemon's request, in the child."""
     os.closerange(CONNECTION + 1, os.sysconf("SC_OPEN_MAX"))
     # With the daemon's high priority, a copy would slow down the containers and delay the daemon's heartbeats.
-    os.setpriority(os.PRIO_PROCESS, 0, max(0, os.getpriority(os.PRIO_PROCESS, 0)))
+    remove_protection(THIS_PROCESS)
     for file in (0, CONNECTION):
         os.set_inheritable(file, False)
     uvloop.run(_work(work))

@@ -6,7 +6,6 @@ Python's lock, and the start of a child process would add 0.4 s on each side.
 
 import asyncio
 import hmac
-import os
 import socket
 import ssl
 import threading
@@ -18,6 +17,7 @@ from functools import lru_cache
 
 from core.docker.images import ticket_for
 from core.errors import InvalidArgument, NotFound, PermissionDenied, PyswarmError, ResourceExhausted, Unavailable
+from core.linux.priority import remove_cpu_priority
 from core.logs import logger
 from core.model import Blob, ImageOrder, ImageSource
 from identity.credentials import Credentials
@@ -233,5 +233,4 @@ async def _ready(sock: socket.socket, to_write: bool) -> None:
 
 def _lower_priority() -> None:
     """Give this thread normal priority. With the daemon's, a copy would slow down containers and delay heartbeats."""
-    thread = threading.get_native_id()
-    os.setpriority(os.PRIO_PROCESS, thread, max(0, os.getpriority(os.PRIO_PROCESS, thread)))
+    remove_cpu_priority(threading.get_native_id())

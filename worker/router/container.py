@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from core.model import HealthCheck, Mount, MountType, Privileges, Task
+from core.model import HealthCheck, Mount, MountType, Privileges, RunOptions, Task
 from core.settings.proxy_protocol import router_proxy_port
 from core.settings.routes import HTTP_PORT, HTTPS_PORT
 from worker.router import config
@@ -13,6 +13,8 @@ USER = 65529
 FOLDER_SIZE = 256 << 20
 FOLDER_FILES = 20_000
 _FOLDER = "/run/pyswarm-router"
+_CPU_SHARES = 8192
+"""Other containers have 1,024. The OOM score is set after the start, because some hosts forbid a negative one."""
 _SYSCTLS = {"net.ipv4.tcp_retries2": "4"}
 """A request on an open connection to a lost node then fails after 6 s instead of 15 minutes.
 HAProxy 2.6 accepts no `tcp-ut` for a server that is added at run time."""
@@ -39,5 +41,6 @@ def with_haproxy(task: Task, task_folder: Path) -> Task:
         sysctls=_SYSCTLS,
         cap_drop=("ALL",),
         privileges=Privileges(no_new_privileges=True),
+        run_options=RunOptions(cpu_shares=_CPU_SHARES),
     )
     return replace(task, spec=replace(task.spec, container=container))

@@ -7,7 +7,7 @@ from pyswarm.common import api
 
 ERROR, WARNING, PROGRESS, NOTE = "error", "warning", "progress", "note"
 VOLUME = "volume"
-ADVISORIES = ("killed", "hidden-files")
+ADVISORIES = ("killed", "out-of-memory", "hidden-files")
 """The kinds of warnings that a command prints at its end, and that never explain a failure."""
 RISKS = "/pyswarm/risks"
 _INDENT = "    "

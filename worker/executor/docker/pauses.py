@@ -85,7 +85,8 @@ class DockerPauses:
 
     def _guard(self, containers: Collection[str], seconds: float) -> AbstractAsyncContextManager[Program]:
         arguments = (self._engine.url, str(self._records), str(seconds), *containers)
-        return started((sys.executable, "-I", "-S", pause_guard.__file__, *arguments), _RESUME_SECONDS)
+        command = (sys.executable, "-I", "-S", pause_guard.__file__, *arguments)
+        return started(command, _RESUME_SECONDS, is_protected=True)
 
     async def _resume_recorded(self) -> bool:
         """Resume the containers that a killed guard process has left paused. Return whether none is left."""

@@ -17,6 +17,8 @@ ROOT = Path("/sys/fs/cgroup")
 _SECONDS = 10.0
 """The time that processes have to freeze or to die. They cannot while they wait for a disk."""
 _POLL_SECONDS = 0.005
+_KERNEL = Path("/proc/sys/kernel")
+_SHARE_OF_PIDS = 0.8
 
 
 class Layout(Enum):
@@ -52,6 +54,18 @@ class Cgroup:
     def freezer(self) -> Freezer:
         name, thawed, frozen = ("cgroup.freeze", "0", "1") if self._is_v2 else ("freezer.state", "THAWED", "FROZEN")
         return Freezer(self._folder("freezer") / name, thawed, frozen)
+
+    @property
+    def parent(self) -> "Cgroup":
+        return Cgroup(self.path.rpartition("/")[0] or "/")
+
+    def limit_pids(self) -> None:
+        """Keep some of the machine's process ids for processes outside the group, unless it has a limit already."""
+        limit = self._folder("pids") / "pids.max"
+        with suppress(OSError):  # the machine may lack this controller
+            if limit.read_text().strip() == "max":
+                available = min(int((_KERNEL / name).read_text()) for name in ("pid_max", "threads-max"))
+                limit.write_text(str(int(available * _SHARE_OF_PIDS)))
 
     def pids(self) -> list[int]:
         """Return the processes in the group and in the groups inside it."""

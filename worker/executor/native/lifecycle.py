@@ -5,15 +5,15 @@ and the folder `rootfs` exists from before the first change of the host until af
 """
 
 import asyncio
-import os
 import socket
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from core.linux.priority import remove_cpu_priority
 from core.logs import logger
 from core.model import RunOptions
 from core.settings.sidecars import NETWORK
@@ -75,8 +75,8 @@ class Lifecycle:
             created = await monitor.create(container, options, [held.fileno() for held in connection.sockets])
         self._filters.keep(config, container.runtime.root / container.id)
         for pid, _ in created:
-            with suppress(ProcessLookupError):
-                os.setpriority(os.PRIO_PROCESS, pid, 0)  # they have inherited the daemon's higher priority
+            remove_cpu_priority(pid)  # the runtime has set the task's OOM score; the monitor needs the daemon's
+        container.cgroup.parent.limit_pids()
         state = State(
             Status.RUNNING, created.process, created.monitor, connection.address, connection.ports, time.time_ns()
         )

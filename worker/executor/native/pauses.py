@@ -59,7 +59,8 @@ class NativePauses:
             files = [container.cgroup.freezer for container in to_pause]
             arguments: list[str | Path] = [str(seconds + _GUARD_DELAY), files[0].thawed if files else ""]
             arguments += (each.path for each in files)
-            async with started(("sh", "-c", _GUARD, "pause-guard", *arguments), _GUARD_DELAY) as guard:
+            command = ("sh", "-c", _GUARD, "pause-guard", *arguments)
+            async with started(command, _GUARD_DELAY, is_protected=True) as guard:
                 try:
                     async with asyncio.timeout(seconds):
                         await guard.stdout.readline()

@@ -16,6 +16,7 @@ from pathlib import Path
 from subprocess import DEVNULL, Popen
 
 from core.docker.log_frames import STDERR, STDOUT
+from core.linux.priority import remove_protection
 from worker.executor.native import process
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.monitor import runtime_error
@@ -207,8 +208,8 @@ class Session:
             self.ended = asyncio.create_task(process.exit_code(monitor))
             _monitors.add(self.ended)
             self.ended.add_done_callback(_monitors.discard)
+            remove_protection(monitor.pid)
             try:
-                os.setpriority(os.PRIO_PROCESS, monitor.pid, 0)  # it has inherited the daemon's higher priority
                 write_json(self._folder / MONITOR, ProcessId.of(monitor.pid))
                 release.send(b"\0")
             except OSError:

@@ -1,0 +1,63 @@
+"""Sets the CPU priority and the OOM score of processes, so that pyswarm's own outlive a task that takes all resources.
+
+A child inherits both values. The functions do nothing if the process has ended, or if the system forbids the change,
+as in a container without the capability SYS_RESOURCE.
+"""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+OOM_SCORE = -500
+"""The kernel kills such a process only if it uses half of the machine's memory more than any ordinary process."""
+THIS_PROCESS = 0
+"""Unlike the pid, it also works in a PID namespace without its own /proc."""
+_NICENESS = -10
+
+
+def protect_own_process() -> None:
+    """Give this process a higher CPU priority and a lower OOM score than tasks have. Call it before any thread starts.
+
+    With equal priorities, busy containers could delay a manager's heartbeats until the manager counts as unreachable.
+    """
+    with suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, _NICENESS)
+    _lower_oom_score(THIS_PROCESS)
+
+
+def protect_from_oom_killer(pid: int) -> None:
+    """Lower the OOM score of a process and its children."""
+    if pid == THIS_PROCESS:  # a container without a process has the pid 0
+        return
+    _lower_oom_score(pid)  # first, so that a child that starts meanwhile inherits the score
+    with suppress(OSError):
+        for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
+            _lower_oom_score(int(child))
+
+
+def remove_protection(pid: int) -> None:
+    """Give a new child of the daemon the ordinary CPU priority and OOM score, unless it has less already."""
+    remove_cpu_priority(pid)
+    with suppress(OSError):
+        if int(_score_file(pid).read_text()) < 0:
+            _score_file(pid).write_text("0")
+
+
+def remove_cpu_priority(thread: int) -> None:
+    """Give a thread the ordinary CPU priority, unless it has less already. A process's first thread has its pid."""
+    with suppress(OSError):
+        if os.getpriority(os.PRIO_PROCESS, thread) < 0:
+            os.setpriority(os.PRIO_PROCESS, thread, 0)
+
+
+def _lower_oom_score(pid: int) -> None:
+    """Set OOM_SCORE, unless an admin has chosen another score."""
+    with suppress(OSError):
+        if int(_score_file(pid).read_text()) == 0:
+            _score_file(pid).write_text(str(OOM_SCORE))
+
+
+def _score_file(pid: int) -> Path:
+    if pid == THIS_PROCESS:
+        return Path("/proc/self/oom_score_adj")
+    return Path(f"/proc/{pid}/oom_score_adj")

@@ -19,12 +19,17 @@ class _Seen:
     last: int
     returns: int = 0
     is_due: bool = False
+    is_absent: bool = False
+    """Whether the last check lacked the problem. The time alone does not show this: a slow leader checks rarely."""
 
     @property
     def end(self) -> int:
         """The time (ns) after which the problem has ended, unless it is seen again."""
         factor: int = 4 ** min(self.returns, 10)
         return self.last + min(QUIET * factor, MEMORY)
+
+    def has_ended(self, now: int) -> bool:
+        return self.is_absent and now > self.end
 
     def begin_again(self, now: int) -> None:
         """Record that the problem is back after its end. This counts as a return only if a message was due."""
@@ -38,18 +43,22 @@ class Damping:
     """The leader's memory of recent problems. For a new leader, each problem has last been seen at its start."""
 
     def __init__(self, now: int) -> None:
-        self._start = _Seen(now, now)
+        self._start = _Seen(now, now, is_absent=True)
         self._seen: dict[str, _Seen] = {}
 
     def observe(self, problems: Problems, now: int) -> dict[str, Problem]:
         """Take the present problems, and return those that are due for a message."""
-        self._seen = {key: seen for key, seen in self._seen.items() if now < seen.end + MEMORY}
+        self._seen = {key: seen for key, seen in self._seen.items() if not seen.has_ended(now - MEMORY)}
+        present = {*problems.by_key, *problems.unresolved}
+        for key in self._seen.keys() - present:
+            self._seen[key].is_absent = True
         due = {}
         for key in (*problems.by_key, *problems.unresolved):
             seen = self._seen.setdefault(key, _Seen(now, now))
-            if now > seen.end:
+            if seen.has_ended(now):
                 seen.begin_again(now)
             seen.last = now
+            seen.is_absent = False
             problem = problems.by_key.get(key)
             if problem is None:
                 seen.first = now  # it gets its full delay when its own state shows again
@@ -61,4 +70,4 @@ class Damping:
         return due
 
     def has_ended(self, key: str, now: int) -> bool:
-        return now > self._seen.get(key, self._start).end
+        return self._seen.get(key, self._start).has_ended(now)

@@ -23,6 +23,7 @@ CHECK_SECONDS = 10.0
 HEARTBEAT_SECONDS = 60.0
 _PAUSE_FACTOR = 20
 """In a large cluster, the pause between two checks is this multiple of their CPU time."""
+_LONGEST_PAUSE = 60.0
 _FIRST_RETRY = 5.0
 _LONGEST_RETRY = 300.0
 
@@ -55,7 +56,8 @@ class Notifications:
                     if notifier.id not in senders and _has_work(notifier):
                         senders[notifier.id] = group.create_task(self._serve(notifier.id))
                 cpu_seconds = time.thread_time() - begin
-                await asyncio.sleep(max(CHECK_SECONDS, _PAUSE_FACTOR * cpu_seconds))
+                pause = min(_PAUSE_FACTOR * cpu_seconds, _LONGEST_PAUSE)
+                await asyncio.sleep(max(CHECK_SECONDS, pause))
 
     async def _check(self, damping: Damping) -> None:
         of_objects, of_services = await findings_of(self._manager.control, {})

@@ -13,6 +13,8 @@ from core.model import (
     Notifier,
     NotifierSpec,
     Placement,
+    ResourceRequirements,
+    Resources,
     RunOptions,
     TaskState,
     TaskStatus,
@@ -27,6 +29,7 @@ from manager.notifications.notifiers import MOST_QUEUED, next_message, of_notifi
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, subject_of
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+from worker.executor.containers import OUT_OF_MEMORY
 
 BROKEN = Finding(Code.FAILURES, Severity.ERROR, "it fails")
 
@@ -43,11 +46,11 @@ class Watched(VolumeCluster):
     def notifier(self) -> Notifier:
         return self.store.get(Notifier, "n")
 
-    def watch(self, seconds: int) -> list[str]:
+    def watch(self, seconds: int, interval: int = 10) -> list[str]:
         """Let time pass, and return the titles that the receiver has accepted meanwhile."""
         before = len(self.received)
-        for _ in range(seconds // 10):
-            self.wait(10)
+        for _ in range(seconds // interval):
+            self.wait(interval)
             of_services = [
                 replace(item, services=(service.spec.name,), subject=item.subject or subject_of(service))
                 for service in self.store.services()
@@ -108,6 +111,40 @@ def test_brief_problem_gives_no_message_and_a_flapping_one_few(cluster):
     titles = [title for _ in range(40) for title in flap(30, 120)]
     assert titles == ["Problem: node a", "Resolved: node a", "Problem: node a"]
     assert cluster.watch(300) == ["Resolved: node a"]
+
+
+@pytest.mark.parametrize("interval", [46, 300, 5000])
+def test_leader_that_checks_rarely_sends_the_message_and_the_all_clear(cluster, interval):
+    cluster.set_state("a", NodeState.DOWN)
+    assert cluster.watch(2 * interval, interval) == ["Problem: node a"]
+    assert cluster.watch(5 * interval, interval) == []
+    cluster.set_state("a", NodeState.READY)
+    assert cluster.watch(interval, interval) == ["Resolved: node a"]
+
+
+def kill_for_memory(cluster: Watched, service_id: str) -> str:
+    """Let the kernel kill the service's task after a long run. Return the task's node."""
+    cluster.wait(600)
+    task = cluster.only_task(service_id)
+    status = TaskStatus(cluster.now, TaskState.FAILED, err=f"task: non-zero exit (137): {OUT_OF_MEMORY}")
+    cluster.report_status(task.node_id, task.id, replace(status, started_at=cluster.now - 600 * SECOND))
+    cluster.wait(10)
+    cluster.follow()
+    return task.node_id
+
+
+def test_message_names_the_service_that_has_taken_all_memory_of_a_node(cluster):
+    node = kill_for_memory(cluster, cluster.deploy(spec()))
+    assert cluster.watch(60) == ["Problem: service web (out-of-memory)"]
+    assert f"{node} ran out of memory, and killed its largest process, in web.1" in cluster.received[0].body
+    assert "pyswarm service update --limit-memory SIZE web" in cluster.received[0].body
+    assert cluster.watch(960) == ["Resolved: service web (out-of-memory)"]
+
+
+def test_task_that_exceeds_its_own_memory_limit_once_gives_no_message(cluster):
+    limited = spec(resources=ResourceRequirements(limits=Resources(memory_bytes=64 << 20)))
+    kill_for_memory(cluster, cluster.deploy(limited))
+    assert cluster.watch(960) == []
 
 
 def test_receiver_that_is_down_is_a_finding_and_gets_its_messages_later(cluster):

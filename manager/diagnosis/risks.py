@@ -3,7 +3,7 @@
 A warning is a gap that its command closes. A note is a cost that remains, or says that there is none.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -30,10 +30,11 @@ from manager.diagnosis.nodes import subject_of_node
 from manager.diagnosis.placement import main_reason
 from manager.diagnosis.rehearsal import Rehearsal
 from manager.images.usage import last_copies_on
-from manager.queries.bindings import policy_of, present, unbound_volumes
+from manager.queries.bindings import group_bindings, policy_of, present, unbound_volumes
+from manager.queries.data import unbound_data
 from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
 from manager.queries.nodes import hostname_of
-from manager.queries.sidecars import is_sidecar, tasks_beside
+from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
 from manager.queries.tasks import is_live, is_running
 from manager.state.store import Transaction, View
 from manager.storage.paths.advice import folders_on
@@ -79,8 +80,12 @@ def risks_of(
         quorum = _quorum(voters, node.id)
         found = [quorum, *_data(own or tx, node, now, has_backup=cluster_plan(tx) is not None)]
         found += (_unbound(name, "has no home, and no copy") for name, on in unbound if node.id in on)
+        unspread = _unspread(tx, rehearsal, node, lost)
         with rehearsal.without(node, has_quorum=not quorum.is_problem):
             costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum, own or tx))]
+        if unspread:
+            costs = [cost for cost in costs if cost.code is not Code.INTERRUPTION or cost.services[0] not in unspread]
+            found.append(_advice_to_rebalance(unspread))
         yield from about(subject_of_node(node), [*_joined(costs), *found])
 
 
@@ -196,6 +201,41 @@ def _serving_tasks(view: View, node: Node) -> dict[str, list[Task]]:
         if is_live(task) and task.job_iteration is None and task.main is None:
             found.setdefault(task.service_id, []).append(task)
     return found
+
+
+def _unspread(view: View, rehearsal: Rehearsal, node: Node, lost: Mapping[str, Sequence[Task]]) -> list[str]:
+    """Return the names of the services that have all their replicas on the node, although another node has room."""
+    services = filter(None, map(view.service, lost))
+    movable = [service for service in services if _has_only_movable_replicas_on(view, service, node)]
+    if not movable:
+        return []
+    with rehearsal.without(node, has_quorum=True):
+        return sorted(service.spec.name for service in movable if _nodes_of(view, service) - {node.id})
+
+
+def _has_only_movable_replicas_on(view: View, service: Service, node: Node) -> bool:
+    """Return whether the service has several replicas, all on the node, and `service rebalance` may move them."""
+    if is_router(service.spec.task) or node.spec.availability is not Availability.ACTIVE:
+        return False
+    live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
+    slots = {task.slot for task in live}
+    if len(slots) < 2 or any(task.node_id != node.id or task.volumes for task in live):
+        return False
+    if any(group_bindings(view, service, slot) for slot in slots):
+        return False
+    return not any(unbound_data(view, member) for member in members_of(view, service))
+
+
+def _nodes_of(view: View, service: Service) -> set[str]:
+    """Return the ids of the nodes to which the service's live tasks are assigned."""
+    live = filter(is_live, view.tasks_of_service(service.id))
+    return {task.node_id for task in live if task.status.state >= TaskState.ASSIGNED}
+
+
+def _advice_to_rebalance(names: Sequence[str]) -> Finding:
+    message = f"all replicas of {_listed(names)} would stop at once, although other nodes have room"
+    found = _gap(Code.INTERRUPTION, message, "spread them", f"pyswarm service rebalance {' '.join(names)}")
+    return replace(found, services=tuple(names))
 
 
 def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding, own: View) -> Finding | None:

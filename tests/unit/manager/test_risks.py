@@ -17,6 +17,8 @@ from core.model import (
     RestartCondition,
     RestartPolicy,
     ServiceMode,
+    ServiceSpec,
+    UpdateOrder,
     VolumeAction,
 )
 from core.settings.volumes import BACKUP
@@ -110,6 +112,42 @@ def test_written_volumes_without_a_home_are_named_with_the_nodes_that_have_their
         ("", "volume later has no home, and no backups"),
         ("b", "volume own has no home, and no copy"),
     }
+
+
+def deployed_on_one_node(service: ServiceSpec) -> VolumeCluster:
+    """Return a cluster whose nodes b and c were down when the service was deployed."""
+    cluster = VolumeCluster()
+    for name in "bc":
+        cluster.set_state(name, NodeState.DOWN)
+    cluster.deploy(service)
+    for name in "bc":
+        cluster.set_state(name, NodeState.READY)
+    cluster.follow()
+    return cluster
+
+
+@pytest.mark.parametrize("managers", ["abc", "a"])
+def test_replicas_on_one_node_get_the_advice_to_rebalance_which_ends_the_warning(managers):
+    cluster = deployed_on_one_node(spec(2))
+    (found,) = (item for item in risks(cluster, managers) if item.code is Code.INTERRUPTION)
+    assert (found.subject.name, found.is_problem, found.command) == ("a", True, "pyswarm service rebalance web")
+    cluster.rebalance(cluster.named("web").id, 1, UpdateOrder.START_FIRST)
+    cluster.follow()
+    assert [item for item in risks(cluster, managers) if item.code is Code.INTERRUPTION] == []
+
+
+@pytest.mark.parametrize(
+    "service",
+    [
+        spec(1),
+        spec(2, placement=Placement(("node.id==a",))),
+        using(replicas=2),
+        using(mount("v{{.Task.Slot}}"), replicas=2),
+    ],
+    ids=["one replica", "no other node", "one volume", "a volume each"],
+)
+def test_no_rebalance_is_advised_if_it_would_move_nothing(service):
+    assert [item for item in risks(deployed_on_one_node(service)) if "rebalance" in item.command] == []
 
 
 def test_no_task_is_replaced_without_a_quorum():

@@ -19,6 +19,7 @@ _NODES_PER_STEP = 100
 _TASKS_PER_NODE = 50
 _TASKS_PER_RAFT_FACTOR = 25_000
 _LARGEST_RAFT_FACTOR = 8
+_PERIOD_TOLERANCE = 1.1
 _REGISTRATION_SECONDS = 30
 """A busy manager needs several seconds to store a registration, and even more if its nodes give up and try again."""
 
@@ -34,6 +35,12 @@ class Timeouts(NamedTuple):
     """After this time without data, gRPC sends a ping."""
     ping_response: float
     """gRPC closes the connection if a ping is not answered within this time."""
+    period: float = 2.0
+    """The heartbeat period for which the ping times were chosen, or the shortest ping time if that is longer."""
+
+    def are_too_slow_for(self, wanted: "Timeouts") -> bool:
+        """Return whether the period has been lowered so far that a new leader would not wait for these pings."""
+        return self.period > _PERIOD_TOLERANCE * wanted.period
 
 
 class AgentTiming(NamedTuple):
@@ -57,6 +64,7 @@ class AgentTiming(NamedTuple):
             attempt=max(connection + 1, min(15 * self.jitter, 30.0)),
             ping=max(shortest, 2 * self.jitter) * backoff_factor,
             ping_response=max(shortest * backoff_factor, 3 * self.jitter),
+            period=shortest,
         )
 
     @property
@@ -115,6 +123,15 @@ class ClusterTiming(NamedTuple):
     @property
     def agent(self) -> AgentTiming:
         return AgentTiming(self.heartbeat_period / SECOND, self.jitter / SECOND)
+
+    @property
+    def lowering_limit(self) -> int:
+        """How long after this period was lowered an agent may still wait for a lost leader with the old ping times.
+
+        Agents open new sessions within the standby interval, unless the leader is lost before it has told them.
+        """
+        timeouts = self.agent.timeouts()
+        return int((self.agent.standby_interval + timeouts.ping + timeouts.ping_response) * SECOND)
 
 
 def timing(nodes: int, tasks: int = 0, factor: int = 1, heartbeat_period: int = SECOND) -> ClusterTiming:

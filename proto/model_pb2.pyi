@@ -3087,6 +3087,8 @@ class Cluster(_message.Message):
     DATA_PATH_PORT_FIELD_NUMBER: _builtins.int
     FORMER_NODES_FIELD_NUMBER: _builtins.int
     RESTORED_AT_FIELD_NUMBER: _builtins.int
+    FORMER_HEARTBEAT_PERIOD_FIELD_NUMBER: _builtins.int
+    HEARTBEAT_LOWERED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     level: _builtins.int
@@ -3094,6 +3096,8 @@ class Cluster(_message.Message):
     subnet_size: _builtins.int
     data_path_port: _builtins.int
     restored_at: _builtins.int
+    former_heartbeat_period: _builtins.int
+    heartbeat_lowered_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3121,10 +3125,12 @@ class Cluster(_message.Message):
         data_path_port: _builtins.int = ...,
         former_nodes: _abc.Iterable[Global___NodeSpec] | None = ...,
         restored_at: _builtins.int = ...,
+        former_heartbeat_period: _builtins.int = ...,
+        heartbeat_lowered_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_nodes", b"former_nodes", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -242,7 +242,7 @@ class Agent:
         self._worker.resume()
 
     async def _hold_session(self, addr: str, timeouts: Timeouts) -> None:
-        self._timeouts = timeouts
+        self._timeouts = self._standbys.timeouts_of(addr) or timeouts
         async with self._standbys.connect(addr, timeouts) as dispatcher:
             self._session = Session(dispatcher, self, self._followers, self._reporter, self._keeper.timing)
             try:
@@ -282,6 +282,8 @@ class Agent:
         if timing != self._keeper.timing:
             self._keeper.timing = timing
             self._database.put_timing(timing)
+        if self._session is not None and self._timeouts.are_too_slow_for(timing.timeouts()):
+            self._session.end_within(self._rng.uniform(0, timing.standby_interval))
         if self._session is not None and timing.timeouts().ping_response > TOLERANCE * self._timeouts.ping_response:
             self._session.end_within(self._rng.uniform(0, _RENEWAL_TIME))
         managers = [manager.addr for manager in info.managers if manager.addr]

@@ -54,6 +54,10 @@ class Cluster:
     """After a restore: the labels of the nodes that have not joined again, each with the hostname as `name`."""
     restored_at: int = 0
     """When (ns) the cluster was last created from a backup; 0 if never."""
+    former_heartbeat_period: int = 0
+    """The longest period (ns) that agents may still have used at `heartbeat_lowered_at`."""
+    heartbeat_lowered_at: int = 0
+    """When (ns) the heartbeat period was last lowered; 0 if never."""
 
     @property
     def backup_tag(self) -> str:

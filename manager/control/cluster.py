@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from core.docker.image_cache import OFF
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
-from core.levels import LEVEL_0_4
+from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.model import Cluster, ClusterSpec
 from core.settings.releases import SAFE, SWARM
 from core.settings.volumes import parse_backup
@@ -13,7 +13,9 @@ from identity.root import check_root, create_root
 from manager.ca.cluster import rotate_tokens, with_unlock_key
 from manager.ca.rotation import begin_rotation, signing
 from manager.control.api import Rotations
+from manager.dispatcher.info import time_on_former_period
 from manager.state.store import Transaction, View
+from manager.state.store.level import level_of
 from manager.storage.volumes.runs import why_no_target
 
 
@@ -47,9 +49,19 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     if spec.release_policy == SAFE and cluster.spec.release_policy != SAFE:
         _check_node_levels(tx)
     forced = spec.force_rotate != cluster.spec.force_rotate
+    if spec.heartbeat_period < cluster.spec.heartbeat_period and level_of(tx) >= LEVEL_0_5:
+        cluster = _with_former_heartbeat(tx, cluster, now)
     cluster = rotate_tokens(replace(cluster, spec=spec), worker=rotations.worker_token, manager=rotations.manager_token)
     cluster = with_unlock_key(cluster, rotate=rotations.unlock_key)
     tx.update(_with_root(cluster, rotations, forced, now))
+
+
+def _with_former_heartbeat(view: View, cluster: Cluster, now: int) -> Cluster:
+    """Record the period that is being lowered, so that a new leader waits for the agents that still use it."""
+    former = cluster.spec.heartbeat_period
+    if time_on_former_period(view, timeout_factor=1, now=now):
+        former = max(former, cluster.former_heartbeat_period)
+    return replace(cluster, former_heartbeat_period=former, heartbeat_lowered_at=now)
 
 
 def _merged_spec(view: View, given: ClusterSpec, present: ClusterSpec) -> ClusterSpec:

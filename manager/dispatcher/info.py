@@ -36,6 +36,16 @@ def cluster_timing(view: View, timeout_factor: int) -> ClusterTiming:
     return timing(*view.size(), timeout_factor, spec.heartbeat_period)
 
 
+def time_on_former_period(view: View, timeout_factor: int, now: int) -> int:
+    """Return for how long (ns) agents may still use the ping times of a heartbeat period that was lowered."""
+    cluster = view.cluster
+    if cluster is None or not cluster.heartbeat_lowered_at:
+        return 0
+    limit = timing(*view.size(), timeout_factor, cluster.former_heartbeat_period).lowering_limit
+    elapsed = max(0, now - cluster.heartbeat_lowered_at)  # another manager's clock may have been ahead
+    return max(0, limit - elapsed)
+
+
 def cluster_info(view: View, members: Iterable[Member], times: ClusterTiming) -> ClusterInfo:
     cluster = view.cluster
     spec = cluster.spec if cluster is not None else ClusterSpec()

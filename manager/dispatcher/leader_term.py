@@ -22,7 +22,7 @@ from identity.model import NodeIdentity
 from manager.dispatcher import nodes
 from manager.dispatcher.clones import Clones
 from manager.dispatcher.feed import Feed, Session, Term, Timer
-from manager.dispatcher.info import cluster_info, cluster_timing, session_info
+from manager.dispatcher.info import cluster_info, cluster_timing, session_info, time_on_former_period
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.nodes import Machine, RegistrationLimit
 from manager.dispatcher.reports import read_report
@@ -227,7 +227,8 @@ class LeaderTerm(Generic[Feeds]):
         for feed in self.feeds:
             feed.begin(alive)
         self._tasks.hold.begin(nodes=len(alive), standbys=len(standbys))
-        await self._monitor.expect(alive, standbys)
+        delay = time_on_former_period(self._store, self._timeout_factor, self._clock.now())
+        await self._monitor.expect(alive, standbys, delay)
         await self._tasks.hold.release_later()
 
     def _heartbeats_missed(self, node_id: str) -> None:

@@ -46,19 +46,19 @@ class Liveness:
             self._longer_period_until = max(self._longer_period_until, now + self.timing.heartbeat_period)
         self.timing = timing
 
-    def expect(self, node_ids: Iterable[str], now: int, has_standbys: bool = False) -> None:
+    def expect(self, node_ids: Iterable[str], now: int, has_standbys: bool = False, delay: int = 0) -> None:
         """Set a deadline for the nodes that have not connected to this new leader yet.
 
         The deadline is late while many nodes are missing, because the managers or the network may be too busy.
         Each new connection can extend the deadline, because the other nodes may be waiting for their turn.
 
         Nodes with standby sessions connect at once. If there are such nodes, the others still get the time to notice
-        that the old leader hangs.
+        that the old leader hangs. All get `delay` (ns) more, the time in which they may still use longer ping times.
         """
         self._expected = {node_id for node_id in node_ids if node_id not in self._deadlines}
         limit, grace = self.timing.takeover_limit, self.timing.takeover_grace
-        self._earliest = now + limit + (grace // 2 if has_standbys else 0)
-        self._expected_until = now + limit + grace
+        self._earliest = now + delay + limit + (grace // 2 if has_standbys else 0)
+        self._expected_until = now + delay + limit + grace
         self._extension = min(limit, grace)
         self._few = len(self._expected) // _FEW_SHARE
 
@@ -174,11 +174,11 @@ class LivenessMonitor:
         self._clock = clock
         self._on_overdue = on_overdue
 
-    async def expect(self, node_ids: Sequence[str], standbys: Collection[str]) -> None:
+    async def expect(self, node_ids: Sequence[str], standbys: Collection[str], delay: int) -> None:
         """Mark the nodes as UNKNOWN until they connect to this new leader. `standbys` are connected already."""
         unknown = [node_id for node_id in node_ids if node_id not in standbys]
         await self._set_states(unknown, NodeState.UNKNOWN, nodes.NOT_CONNECTED)
-        self._liveness.expect(node_ids, self._clock.now(), bool(standbys))
+        self._liveness.expect(node_ids, self._clock.now(), bool(standbys), delay)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as writing:

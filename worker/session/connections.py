@@ -23,6 +23,8 @@ _UNUSED_LIMIT = 1800
 
 def are_similar(timeouts: Timeouts, wanted: Timeouts, tolerance: float) -> bool:
     """Return whether a connection's timeouts for pings differ from the wanted ones at most by `tolerance`."""
+    if timeouts.are_too_slow_for(wanted):
+        return False
     has_similar_pings = wanted.ping / tolerance <= timeouts.ping <= wanted.ping * tolerance
     return has_similar_pings and wanted.ping_response / tolerance <= timeouts.ping_response
 

@@ -67,6 +67,11 @@ class Standbys:
             self._are_wanted.clear()
             self.close()
 
+    def timeouts_of(self, addr: str) -> Timeouts | None:
+        """Return the timeouts of the standby session with this manager, if there is one."""
+        standby = self._standbys.get(addr)
+        return None if standby is None else standby.timeouts
+
     def close(self) -> None:
         """End all standby sessions. Call this when the node's certificate or registration has changed."""
         for addr in list(self._standbys):

@@ -12,6 +12,7 @@ from functools import partial
 from random import Random
 
 from core.clock import SECOND
+from core.errors import DeadlineExceeded, Unavailable
 from core.ids import new_id
 from core.model import ContainerSpec, Node, NodeState, Role, Service, ServiceSpec, TaskSpec, TaskState
 from core.timing import Timeouts
@@ -38,6 +39,7 @@ from worker.database import MemoryDatabase
 ADDRESSES = ("m1:2377", "m2:2377", "m3:2377")
 _START = 1_800_000_000 * SECOND
 _YEAR = 365 * 24 * 3600 * SECOND
+_HANG_SECONDS = 300
 
 
 @dataclass(frozen=True)
@@ -136,7 +138,10 @@ class LargeCluster:
         self._executors = {node_id: FakeExecutor(node_id) for node_id in self.node_ids}
         self._databases = {node_id: MemoryDatabase() for node_id in self.node_ids}
         self._agents: list[asyncio.Task[None]] = []
+        self.links: list[_Link] = []
+        """The agents' open connections."""
         self.leader = ""
+        self._hanging: set[str] = set()
         self._term = 0
         self._replicas = 0
         self._clock = LoopClock(loop)
@@ -158,6 +163,15 @@ class LargeCluster:
         self._term += 1
         for addr, manager in self.managers.items():
             manager.follow(Leadership(self._term, leader_id=leader, leader_addr=leader, is_leader=addr == leader))
+
+    def hang_leader(self) -> None:
+        """Stop the leader's program. Each connection to it breaks when its ping has timed out, as with gRPC."""
+        leader = self.managers[self.leader]
+        leader.program.compute(_HANG_SECONDS)
+        self._hanging.add(self.leader)
+        for link in self.links:
+            if link.manager is leader:
+                asyncio.get_running_loop().call_later(link.timeouts.ping + link.timeouts.ping_response, link.miss_ping)
 
     async def create_service(self, name: str, replicas: int) -> None:
         spec = ServiceSpec(name, task=TaskSpec(container=ContainerSpec(image="fake")), replicas=replicas)
@@ -199,7 +213,15 @@ class LargeCluster:
 
         @asynccontextmanager
         async def connect(addr: str, timeouts: Timeouts) -> AsyncIterator[_Link]:
-            yield _Link(self.managers[addr], self._certificates[node_id])
+            if addr in self._hanging:
+                await asyncio.sleep(timeouts.connection)
+                raise DeadlineExceeded("the manager did not answer the TLS handshake")
+            link = _Link(self.managers[addr], self._certificates[node_id], timeouts)
+            self.links.append(link)
+            try:
+                yield link
+            finally:
+                self.links.remove(link)
 
         return Agent(
             connect=connect,
@@ -216,11 +238,18 @@ class LargeCluster:
 
 
 class _Link:
-    def __init__(self, manager: SlowManager, certificate: bytes) -> None:
-        self._manager = manager
+    def __init__(self, manager: SlowManager, certificate: bytes, timeouts: Timeouts) -> None:
+        self.manager = manager
+        self.timeouts = timeouts
+        self._stream: DirectStream | None = None
         self._certificate = certificate
 
     is_open = False
 
     def Session(self) -> DirectStream:
-        return self._manager.open_stream(self._certificate)
+        self._stream = self.manager.open_stream(self._certificate)
+        return self._stream
+
+    def miss_ping(self) -> None:
+        if self._stream is not None:
+            self._stream.fail(Unavailable("the ping was not answered"))

@@ -44,3 +44,5 @@ class Node:
     """Identifies the hardware that runs the node; empty if unknown."""
     clones: tuple[str, ...] = ()
     """The addresses of other running machines that have a copy of the node's state."""
+    returned_at: tuple[int, ...] = ()
+    """The last times (ns) at which the node came back after missed heartbeats, oldest first."""

@@ -34,7 +34,7 @@ def of_objects(view: View, now: int) -> list[Finding]:
         *of_teams(view),
     )
     of_stacks = (*of_releases(view, now), *of_expiries(view, now))
-    return [*_of_versions(view), *of_notifiers(view), *of_nodes(view), *of_data, *of_stacks]
+    return [*_of_versions(view), *of_notifiers(view), *of_nodes(view, now), *of_data, *of_stacks]
 
 
 def _of_versions(view: View) -> Iterator[Finding]:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from core.clock import SECOND
 from core.model import Network, Node, NodeDescription, NodeState, Service, Shortage, Task
 from core.model.network import is_encrypted
 from core.model.status import NodeReport, ReportCode
@@ -15,9 +16,9 @@ from manager.networks.overlaps import with_overlaps
 from manager.queries import paths
 from manager.queries.bindings import policy_of, users_of
 from manager.queries.encryption import uses_encrypted_network
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about
+from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
 from manager.queries.ingress_network import ingress_bindings
-from manager.queries.nodes import hostname_of, remedy_while_down
+from manager.queries.nodes import KEPT_RETURNS, hostname_of, remedy_while_down
 from manager.queries.pressure import pressure_text, shortages_of
 from manager.queries.tasks import is_live
 from manager.state.store import View
@@ -25,6 +26,7 @@ from manager.storage.paths.advice import folders_on
 from manager.storage.volumes.problems import homed_on
 
 _MOVE_ROUTER = "pyswarm router update --http-port PORT --https-port PORT"
+_HOUR = 3600 * SECOND
 _JOURNAL = "see `journalctl -u pyswarm` there"
 _CODES: dict[str, Code] = {
     ReportCode.NETWORK: Code.NETWORK,
@@ -46,10 +48,10 @@ def subject_of_node(node: Node) -> Subject:
     return Subject(SubjectKind.NODE, hostname_of(node), node.id)
 
 
-def of_nodes(view: View) -> Iterator[Finding]:
+def of_nodes(view: View, now: int) -> Iterator[Finding]:
     """Yield the findings about all nodes."""
     for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
-        yield from about(subject_of_node(node), _of_node(view, node))
+        yield from about(subject_of_node(node), [*_of_node(view, node), *_often_silent(node, now)])
 
 
 def _of_node(view: View, node: Node) -> Iterator[Finding]:
@@ -75,6 +77,21 @@ def _relief(shortages: Sequence[str]) -> str:
     if Shortage.MEMORY in shortages:
         return "`pyswarm stats` shows which services take the memory; give them limits and reservations, or add memory"
     return "delete files there, or enlarge the disk"
+
+
+def _often_silent(node: Node, now: int) -> Iterator[Finding]:
+    """Yield a finding if the node's last returns were within an hour. It ends an hour after the last one."""
+    times = node.returned_at
+    if len(times) < KEPT_RETURNS or times[-1] - times[0] > _HOUR or now - times[-1] > _HOUR:
+        return
+    yield Finding(
+        Code.OFTEN_SILENT,
+        Severity.WARNING,
+        f"the node was down and came back {len(times)} times within {whole_seconds(times[-1] - times[0])}",
+        "its server stalls, its network drops packets or its daemon restarts: see `journalctl -u pyswarm` and `vmstat "
+        "1` there, and give busy services limits. To see their use of CPU and memory",
+        command="pyswarm stats --no-stream",
+    )
 
 
 def _cloned(node: Node) -> Finding:

@@ -74,6 +74,7 @@ def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
         unreachable_peers=(),
         machine_id="",
         clones=(),
+        returned_at=(),
     )
     return pb.SessionInfo(
         node=encode(sent),

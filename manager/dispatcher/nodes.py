@@ -11,8 +11,9 @@ from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
 from core.levels import LEVEL_0_5
-from core.model import Node, NodeDescription, NodeState, NodeStatus, Silence
+from core.model import Availability, Node, NodeDescription, NodeState, NodeStatus, Silence
 from core.text import has_control_characters
+from manager.queries.nodes import KEPT_RETURNS
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from proto import dispatcher_pb2 as pb
@@ -92,12 +93,21 @@ def register(
     registered = replace(node, status=status, description=description)
     if level_of(tx) >= LEVEL_0_5:
         registered = replace(registered, machine_id=machine_id)
+    if state is NodeState.READY and _is_silent(node):
+        registered = replace(registered, returned_at=(*node.returned_at, now)[-KEPT_RETURNS:])
     if node.description is None:
         registered = _with_former_labels(tx, registered, description.hostname)
     if node.status.state is NodeState.DOWN and node.volumes is not None:
         # After a reboot, a filesystem may not be mounted. So tasks wait for the node's next report about paths.
         registered = replace(registered, volumes=replace(node.volumes, paths=()))
     _update(tx, node, registered)
+
+
+def _is_silent(node: Node) -> bool:
+    """Return whether the node is down because of missed heartbeats. A drained node does not count: it may reboot."""
+    if not node.status.down_since or node.description is None or node.description.engine_error:
+        return False
+    return node.spec.availability is not Availability.DRAIN
 
 
 def _with_former_labels(tx: Transaction, node: Node, hostname: str) -> Node:

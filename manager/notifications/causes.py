@@ -23,12 +23,13 @@ _URGENT_WARNINGS = (
     Code.DISK,
     Code.FAILING_REQUESTS,
     Code.FAILURES,
+    Code.OFTEN_SILENT,
     Code.OUT_OF_MEMORY,
     Code.RELEASE,
     Code.ROLLED_BACK,
     Code.VOLUME,
 )
-_REPORTED_SEPARATELY = (Code.DISK, Code.CERTIFICATE, Code.BACKUP, Code.CLONE, Code.OUT_OF_MEMORY)
+_REPORTED_SEPARATELY = (Code.DISK, Code.CERTIFICATE, Code.BACKUP, Code.CLONE, Code.OFTEN_SILENT, Code.OUT_OF_MEMORY)
 """Other problems of the same subject must not hide these."""
 _EFFECTS_OF_A_LOST_NODE = (Code.NODE, Code.PLACEMENT, Code.VOLUME, Code.NO_SERVERS, Code.IMAGE, Code.ROUTER, Code.CRON)
 _UNTIL_REPLACED = (Code.RELEASE, Code.ROLLED_BACK)

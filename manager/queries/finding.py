@@ -72,6 +72,8 @@ class Code(StrEnum):
     """A DNS name belongs to several services or containers."""
     NODE = "node"
     """A node is down or not ready."""
+    OFTEN_SILENT = "often-silent"
+    """A node has missed its heartbeats and come back three times within an hour."""
     CLONE = "clone"
     """A second machine has a copy of a node's disk, and is kept out of the cluster."""
     HOST = "host"

@@ -4,6 +4,9 @@ from core.model import Availability, Node, NodeState, Silence
 from core.timing import LONGEST_NODE_WAIT, NODE_GRACE_PERIOD
 from manager.state.store import Event, EventKind, View
 
+KEPT_RETURNS = 3
+"""The length of `Node.returned_at`. With so many returns in an hour, a node counts as often silent."""
+
 
 def hostname_of(node: Node) -> str:
     return node.description.hostname if node.description is not None and node.description.hostname else node.id

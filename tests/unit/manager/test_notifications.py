@@ -7,6 +7,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import (
+    Availability,
     ContainerSpec,
     Hook,
     NodeState,
@@ -23,6 +24,7 @@ from core.model import (
 )
 from manager.diagnosis import status_of
 from manager.diagnosis.cluster import merged, of_objects
+from manager.dispatcher.nodes import register, set_state
 from manager.notifications.causes import Problem, problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import MOST_QUEUED, next_message, of_notifiers, record_attempt, with_news
@@ -120,6 +122,44 @@ def test_leader_that_checks_rarely_sends_the_message_and_the_all_clear(cluster, 
     assert cluster.watch(5 * interval, interval) == []
     cluster.set_state("a", NodeState.READY)
     assert cluster.watch(interval, interval) == ["Resolved: node a"]
+
+
+def stall(cluster: Watched, engine_error: str = "") -> None:
+    """Let the node a be down for 5 s: it is silent, or it reports `engine_error`."""
+    description = cluster.node("a").description
+    if engine_error:
+        broken = replace(description, engine_error=engine_error)
+        cluster.write(lambda tx: register(tx, "a", broken, "192.0.2.1", now=cluster.now))
+    else:
+        cluster.write(lambda tx: set_state(tx, "a", NodeState.DOWN, "", lambda _: True, cluster.now))
+    cluster.wait(5)
+    cluster.write(lambda tx: register(tx, "a", description, "192.0.2.1", now=cluster.now))
+
+
+def test_node_that_is_often_silent_gives_a_message_also_with_a_new_leader_until_it_is_steady(cluster):
+    for _ in range(2):
+        stall(cluster)
+        assert cluster.watch(600) == []
+    cluster.change_leader()
+    stall(cluster)
+    assert cluster.watch(600) == ["Problem: node a (often-silent)"]
+    assert "came back 3 times within 20m10s" in cluster.received[0].body
+    stall(cluster)
+    assert len(cluster.node("a").returned_at) == 3
+    assert cluster.watch(3500) == []
+    assert cluster.watch(200) == ["Resolved: node a (often-silent)"]
+
+
+@pytest.mark.parametrize(
+    ("pause", "availability", "engine_error"),
+    [(1900, Availability.ACTIVE, ""), (60, Availability.DRAIN, ""), (60, Availability.ACTIVE, "the engine is stopped")],
+    ids=["rarely", "drained", "engine"],
+)
+def test_node_is_not_often_silent_if_it_is_down_rarely_or_for_other_reasons(cluster, pause, availability, engine_error):
+    cluster.change_node("a", spec=replace(cluster.node("a").spec, availability=availability))
+    for _ in range(4):
+        stall(cluster, engine_error)
+        assert cluster.watch(pause) == []
 
 
 def kill_for_memory(cluster: Watched, service_id: str) -> str:

@@ -51,7 +51,7 @@ class World:
         await eventually("the node is down", lambda: self.node.status.state is NodeState.DOWN)
 
     def findings(self):
-        return [item.message for item in of_nodes(self.leader.store) if item.code is Code.CLONE]
+        return [item.message for item in of_nodes(self.leader.store, now=0) if item.code is Code.CLONE]
 
 
 @pytest.fixture

@@ -13,6 +13,7 @@ OOM_SCORE = -500
 THIS_PROCESS = 0
 """Unlike the pid, it also works in a PID namespace without its own /proc."""
 _NICENESS = -10
+_PROCESSES = Path("/proc")
 
 
 def protect_own_process() -> None:
@@ -31,7 +32,7 @@ def protect_from_oom_killer(pid: int) -> None:
         return
     _lower_oom_score(pid)  # first, so that a child that starts meanwhile inherits the score
     with suppress(OSError):
-        for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
+        for child in (_PROCESSES / f"{pid}/task/{pid}/children").read_text().split():
             _lower_oom_score(int(child))
 
 
@@ -59,5 +60,5 @@ def _lower_oom_score(pid: int) -> None:
 
 def _score_file(pid: int) -> Path:
     if pid == THIS_PROCESS:
-        return Path("/proc/self/oom_score_adj")
-    return Path(f"/proc/{pid}/oom_score_adj")
+        return _PROCESSES / "self/oom_score_adj"
+    return _PROCESSES / f"{pid}/oom_score_adj"

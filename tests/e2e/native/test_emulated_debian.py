@@ -39,7 +39,7 @@ def test_tasks_are_confined_or_fail(apparmor: str) -> None:
 @emulated
 def test_daemon_relay_and_router_outlive_tasks_that_take_all_memory_or_process_ids(apparmor: str) -> None:
     command = [sys.executable, "-m", "tests.support.processes.emulated_hungry_tasks", apparmor]
-    run_in_qemu(command, timeout=1700, memory=1024, slow_clock=True, systemd=True)
+    run_in_qemu(command, timeout=1700, memory=768, slow_clock=True, systemd=True)
 
 
 @emulated

@@ -44,6 +44,10 @@ def test_router_has_no_privileges_and_its_files_are_in_memory(cluster: Cluster) 
     assert w1.run("stat", "-c", "%a %u", folder).stdout == b"700 0\n"
 
 
+def test_router_has_more_cpu_shares_than_tasks(cluster: Cluster) -> None:
+    assert router_on_w1(cluster)["HostConfig"]["CpuShares"] > 1024
+
+
 def test_router_stops_by_itself_and_leaves_no_files(cluster: Cluster) -> None:
     folder = str(Path(router_on_w1(cluster)["Mounts"][0]["Source"]).parent)
     cluster.pyswarm("m1", "router", "update", "--https-port=444")

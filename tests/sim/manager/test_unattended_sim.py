@@ -2,9 +2,12 @@
 
 import os
 from collections import Counter
+from collections.abc import Iterator
 
 import pytest
 
+from manager.state.backup import write_copy
+from manager.state.store import Store
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.run import run_seed
 from tests.support.cluster_sim.unattended_run import UnattendedSimulation, UnattendedVolumeSimulation
@@ -23,6 +26,29 @@ def test_status_messages_and_backups_keep_their_rules(seed: int) -> None:
 def test_status_messages_and_backups_are_right_with_volumes(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k volumes")
     OUTCOMES.update(run_seed(seed, kind=UnattendedVolumeSimulation).outcomes)
+
+
+def _late_copy(store: Store, passphrase: str) -> Iterator[bytes]:
+    yield from write_copy(store, passphrase)
+
+
+@pytest.mark.parametrize(
+    ("target", "faulty", "complaint"),
+    [
+        ("manager.notifications.damping.URGENT_DELAY", 10**15, "has no message that"),
+        ("manager.notifications.damping.Damping.has_ended", lambda *_, now: False, "the receiver knows of"),
+        ("manager.notifications.damping.Damping.has_ended", lambda *_, now: True, "is still down"),
+        ("manager.diagnosis.cluster.of_nodes", lambda *_: (), "status is wrong about whether"),
+        ("manager.diagnosis.status.of_service", lambda *_: [], "status gives no reason"),
+        ("tests.support.cluster_sim.backup_rules.write_copy", _late_copy, "the backup differs"),
+    ],
+    ids=["no message", "no all-clear", "early all-clear", "no node", "no service", "late backup"],
+)
+def test_rules_detect_a_fault(monkeypatch: pytest.MonkeyPatch, target: str, faulty: object, complaint: str) -> None:
+    monkeypatch.setattr(target, faulty)
+    with pytest.raises(AssertionError, match=complaint):  # noqa: PT012 - not each seed meets the fault
+        for seed in range(10):
+            run_seed(seed, kind=UnattendedSimulation)
 
 
 if "CLUSTER_SEEDS" not in os.environ:

@@ -115,12 +115,12 @@ def check_pids() -> None:
 if __name__ == "__main__":
     assert Path("/run/busybox").exists(), "run this only in the guest of tests/support/system/qemu.py"
     Path("/proc/self/oom_score_adj").write_text("-1000")  # only systemd starts the daemon, so it inherits nothing
-    shell(f"echo {_PIDS} > /proc/sys/kernel/pid_max")
+    shell(f"echo {_PIDS} > /proc/sys/kernel/threads-max")
     start_node()
     shell(f"dpkg-deb --fsys-tarfile {sys.argv[1]} | tar -x --keep-directory-symlink -C /")
     start_site()
     check_settings()
-    check_memory()
-    check_pids()
     check_upgrade()
+    check_pids()
+    check_memory()
     assert not failures, "\n".join(failures)

@@ -83,10 +83,13 @@ def check_upgrade() -> None:
         Path(f"/proc/{pid}/oom_score_adj").write_text("0")
     scope = Path(f"/proc/{relay}/cgroup").read_text().strip().rpartition("/")[2]
     shell(f"systemctl set-property --runtime {scope} CPUWeight=100 MemoryMin=0; systemctl restart pyswarm")
-    wait_for("the router is protected", lambda: time.sleep(0.5) or oom_score(router[-1]))
+    wait_for("the router is protected", lambda: time.sleep(0.5) or oom_score(router[0]))
     wait_for("the relay is protected", lambda: time.sleep(0.5) or setting(relay, "memory.min"))
     wait_for("the manager leads", lambda: time.sleep(0.5) or (api.is_up() and api.get("/info")["Swarm"].get("Nodes")))
-    expect("a new daemon keeps the relay and the router", own_pids()[1:], [[relay], router])
+    master, worker = router
+    wait_for("the new daemon's reload has ended", lambda: time.sleep(0.5) or worker not in own_pids()[2])
+    _, relays, processes = own_pids()
+    expect("a new daemon keeps the relay and the router", (relays, master in processes), ([relay], True))
     check_settings()
 
 

@@ -2068,6 +2068,7 @@ class Node(_message.Message):
     UNREACHABLE_PEERS_FIELD_NUMBER: _builtins.int
     MACHINE_ID_FIELD_NUMBER: _builtins.int
     CLONES_FIELD_NUMBER: _builtins.int
+    RETURNED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2099,6 +2100,8 @@ class Node(_message.Message):
     def unreachable_peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def clones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def returned_at(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
@@ -2121,10 +2124,11 @@ class Node(_message.Message):
         unreachable_peers: _abc.Iterable[_builtins.str] | None = ...,
         machine_id: _builtins.str = ...,
         clones: _abc.Iterable[_builtins.str] | None = ...,
+        returned_at: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clones", b"clones", "description", b"description", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clones", b"clones", "description", b"description", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3087,6 +3091,8 @@ class Cluster(_message.Message):
     DATA_PATH_PORT_FIELD_NUMBER: _builtins.int
     FORMER_NODES_FIELD_NUMBER: _builtins.int
     RESTORED_AT_FIELD_NUMBER: _builtins.int
+    FORMER_HEARTBEAT_PERIOD_FIELD_NUMBER: _builtins.int
+    HEARTBEAT_LOWERED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     level: _builtins.int
@@ -3094,6 +3100,8 @@ class Cluster(_message.Message):
     subnet_size: _builtins.int
     data_path_port: _builtins.int
     restored_at: _builtins.int
+    former_heartbeat_period: _builtins.int
+    heartbeat_lowered_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3121,10 +3129,12 @@ class Cluster(_message.Message):
         data_path_port: _builtins.int = ...,
         former_nodes: _abc.Iterable[Global___NodeSpec] | None = ...,
         restored_at: _builtins.int = ...,
+        former_heartbeat_period: _builtins.int = ...,
+        heartbeat_lowered_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_nodes", b"former_nodes", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,12 +7,15 @@ import pytest
 
 from core.clock import SECOND
 from core.model import (
+    Availability,
     ContainerSpec,
     Hook,
     NodeState,
     Notifier,
     NotifierSpec,
     Placement,
+    ResourceRequirements,
+    Resources,
     RunOptions,
     TaskState,
     TaskStatus,
@@ -21,12 +24,14 @@ from core.model import (
 )
 from manager.diagnosis import status_of
 from manager.diagnosis.cluster import merged, of_objects
+from manager.dispatcher.nodes import register, set_state
 from manager.notifications.causes import Problem, problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import MOST_QUEUED, next_message, of_notifiers, record_attempt, with_news
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, subject_of
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+from worker.executor.containers import OUT_OF_MEMORY
 
 BROKEN = Finding(Code.FAILURES, Severity.ERROR, "it fails")
 
@@ -43,11 +48,11 @@ class Watched(VolumeCluster):
     def notifier(self) -> Notifier:
         return self.store.get(Notifier, "n")
 
-    def watch(self, seconds: int) -> list[str]:
+    def watch(self, seconds: int, interval: int = 10) -> list[str]:
         """Let time pass, and return the titles that the receiver has accepted meanwhile."""
         before = len(self.received)
-        for _ in range(seconds // 10):
-            self.wait(10)
+        for _ in range(seconds // interval):
+            self.wait(interval)
             of_services = [
                 replace(item, services=(service.spec.name,), subject=item.subject or subject_of(service))
                 for service in self.store.services()
@@ -108,6 +113,78 @@ def test_brief_problem_gives_no_message_and_a_flapping_one_few(cluster):
     titles = [title for _ in range(40) for title in flap(30, 120)]
     assert titles == ["Problem: node a", "Resolved: node a", "Problem: node a"]
     assert cluster.watch(300) == ["Resolved: node a"]
+
+
+@pytest.mark.parametrize("interval", [46, 300, 5000])
+def test_leader_that_checks_rarely_sends_the_message_and_the_all_clear(cluster, interval):
+    cluster.set_state("a", NodeState.DOWN)
+    assert cluster.watch(2 * interval, interval) == ["Problem: node a"]
+    assert cluster.watch(5 * interval, interval) == []
+    cluster.set_state("a", NodeState.READY)
+    assert cluster.watch(interval, interval) == ["Resolved: node a"]
+
+
+def stall(cluster: Watched, engine_error: str = "") -> None:
+    """Let the node a be down for 5 s: it is silent, or it reports `engine_error`."""
+    description = cluster.node("a").description
+    if engine_error:
+        broken = replace(description, engine_error=engine_error)
+        cluster.write(lambda tx: register(tx, "a", broken, "192.0.2.1", now=cluster.now))
+    else:
+        cluster.write(lambda tx: set_state(tx, "a", NodeState.DOWN, "", lambda _: True, cluster.now))
+    cluster.wait(5)
+    cluster.write(lambda tx: register(tx, "a", description, "192.0.2.1", now=cluster.now))
+
+
+def test_node_that_is_often_silent_gives_a_message_also_with_a_new_leader_until_it_is_steady(cluster):
+    for _ in range(2):
+        stall(cluster)
+        assert cluster.watch(600) == []
+    cluster.change_leader()
+    stall(cluster)
+    assert cluster.watch(600) == ["Problem: node a (often-silent)"]
+    assert "came back 3 times within 20m10s" in cluster.received[0].body
+    stall(cluster)
+    assert len(cluster.node("a").returned_at) == 3
+    assert cluster.watch(3500) == []
+    assert cluster.watch(200) == ["Resolved: node a (often-silent)"]
+
+
+@pytest.mark.parametrize(
+    ("pause", "availability", "engine_error"),
+    [(1900, Availability.ACTIVE, ""), (60, Availability.DRAIN, ""), (60, Availability.ACTIVE, "the engine is stopped")],
+    ids=["rarely", "drained", "engine"],
+)
+def test_node_is_not_often_silent_if_it_is_down_rarely_or_for_other_reasons(cluster, pause, availability, engine_error):
+    cluster.change_node("a", spec=replace(cluster.node("a").spec, availability=availability))
+    for _ in range(4):
+        stall(cluster, engine_error)
+        assert cluster.watch(pause) == []
+
+
+def kill_for_memory(cluster: Watched, service_id: str) -> str:
+    """Let the kernel kill the service's task after a long run. Return the task's node."""
+    cluster.wait(600)
+    task = cluster.only_task(service_id)
+    status = TaskStatus(cluster.now, TaskState.FAILED, err=f"task: non-zero exit (137): {OUT_OF_MEMORY}")
+    cluster.report_status(task.node_id, task.id, replace(status, started_at=cluster.now - 600 * SECOND))
+    cluster.wait(10)
+    cluster.follow()
+    return task.node_id
+
+
+def test_message_names_the_service_that_has_taken_all_memory_of_a_node(cluster):
+    node = kill_for_memory(cluster, cluster.deploy(spec()))
+    assert cluster.watch(60) == ["Problem: service web (out-of-memory)"]
+    assert f"{node} ran out of memory, and killed its largest process, in web.1" in cluster.received[0].body
+    assert "pyswarm service update --limit-memory SIZE web" in cluster.received[0].body
+    assert cluster.watch(960) == ["Resolved: service web (out-of-memory)"]
+
+
+def test_task_that_exceeds_its_own_memory_limit_once_gives_no_message(cluster):
+    limited = spec(resources=ResourceRequirements(limits=Resources(memory_bytes=64 << 20)))
+    kill_for_memory(cluster, cluster.deploy(limited))
+    assert cluster.watch(960) == []
 
 
 def test_receiver_that_is_down_is_a_finding_and_gets_its_messages_later(cluster):

@@ -174,12 +174,13 @@ class Mover:
         if service is None or not (task.is_leaving and is_live(task)):
             self._forget(task)
             return
-        if _could_stay(tx, service, task):
+        could_stay = _could_stay(tx, service, task)
+        if could_stay and _serves(tx, task):
             self._end_probation(tx, task, now)
             return
         self._fit_since.pop(task_id, None)
         _add_replacement(tx, service, task, self._ids, now)
-        if self._must_stop(tx, service, task, now):
+        if not could_stay and self._must_stop(tx, service, task, now):
             want(tx, task, TaskState.SHUTDOWN)
             self._forget(task)
 
@@ -221,12 +222,12 @@ class Mover:
 
 
 def _could_stay(view: View, service: Service, task: Task) -> bool:
-    """Return whether a leaving task works on a suitable node, and has run for longer than its rivals."""
+    """Return whether a leaving task runs or starts on a suitable node, and is older than its rivals."""
     node = view.node(task.node_id)
     own = service_for(service, task)
     if node is None or must_leave(node) or not satisfies(node, own.spec.task):
         return False
-    if is_dirty(view, task, own) or not _serves(view, task):
+    if is_dirty(view, task, own) or task.desired_state is not TaskState.RUNNING:
         return False
     tasks = in_order(neighbours(view, task))
     later = _later_than(task, tasks)

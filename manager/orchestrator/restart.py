@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.model import RestartCondition, RestartPolicy, Service, Task, TaskState
+from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task, TaskState
 from core.settings.defaults import RESTART_DELAY, grace_period
 from manager.orchestrator.retries import backoff_end, is_excused
 from manager.queries.nodes import is_lost
@@ -132,10 +132,17 @@ def start_time(view: View, service: Service, task: Task, now: int) -> int:
     created = task.meta.created_at or now
     for other in neighbours(view, task):
         if other.id != task.id and not is_wanted(other) and may_still_run(view, other):
-            # `updated_at` is the time of the request to stop, or of a later change of the task's state.
-            stopped_at = now if other.meta.version == PENDING else other.meta.updated_at
-            waits.append(max(created, stopped_at) + stop_limit(other))
+            waits.append(max(created, _stop_begins_at(view, other, now)) + stop_limit(other))
     return max(waits)
+
+
+def _stop_begins_at(view: View, task: Task, now: int) -> int:
+    """Return when (ns) the task's node has learnt that the task must stop. A node that is down has yet to learn it."""
+    node = view.node(task.node_id)
+    if node is None or node.status.state is NodeState.DOWN or task.meta.version == PENDING:
+        return now
+    # `updated_at` is the time of the request to stop, or of a later change of the task's state.
+    return max((task.meta.updated_at, *node.returned_at))
 
 
 def delay_end(view: View, service: Service, task: Task, now: int) -> int:

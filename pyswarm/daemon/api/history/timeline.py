@@ -81,6 +81,8 @@ class _Past:
         """Ids of the nodes that had a task of the service."""
         self._claimants = {task.id: task for task in stored.tasks if _may_have_data(task)}
         """The tasks with bound volumes or with paths."""
+        self._leaving: dict[str, Task] = {}
+        """The tasks that run on beside their replacements."""
         self._paths = {path.id: path for path in stored.paths}
         self._claimed = {claim.name for task in stored.tasks for claim in task.volumes}
         """The names of the volumes that a task of the service has used."""
@@ -235,8 +237,14 @@ class _Past:
             yield from _end(new)
         elif is_wanted(old) and not is_wanted(new) and before.state <= TaskState.RUNNING and self._service is not None:
             yield Step(STOPPED, self._stop_reason(self._service, new))
-        elif new.is_leaving != old.is_leaving:
-            yield Step("leaving", "it runs on until its replacement does") if new.is_leaving else Step("staying")
+        elif new.is_leaving and not old.is_leaving:
+            yield Step("leaving", "it runs on until its replacement does")
+        elif old.is_leaving and not new.is_leaving:
+            yield Step("staying")
+        if new.is_leaving and is_wanted(new):
+            self._leaving[new.id] = new
+        else:
+            self._leaving.pop(new.id, None)
         if now.killed_after and not before.killed_after:
             yield Step(_KILLED, kills.report(new))
 
@@ -254,6 +262,8 @@ class _Past:
             return "the node is drained"
         if task.is_leaving:
             return "its replacement has taken over"
+        if task.desired_state is TaskState.REMOVE and any(other.slot == task.slot for other in self._leaving.values()):
+            return "the task that it was to replace stays"
         if task.scheduled_at:
             return "its run has ended"
         if task.is_canary and task.desired_state is not TaskState.REMOVE:

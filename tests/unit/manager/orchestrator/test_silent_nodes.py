@@ -261,3 +261,31 @@ def test_cluster_with_managers_of_an_earlier_version_replaces_tasks_at_once():
 def test_grace_period_has_limits(period: int):
     with pytest.raises(InvalidArgument, match="from 0s to 5m0s"):
         validate_cluster_spec(ClusterSpec(node_grace_period=period))
+
+
+def test_task_that_was_still_starting_stays_too():
+    site = deployed(web("slow:5"))
+    site.update(site.named("web").id, replace(site.named("web").spec, replicas=2))
+    site.run(2)
+    before = site.wanted("web")
+    site.stall(site.task(before[-1]).node_id)
+    site.run(10)
+    site.resume(site.task(before[-1]).node_id)
+    site.run(15)
+    assert site.wanted("web") == before
+
+
+def test_stop_first_update_waits_until_a_silent_node_has_stopped_the_old_task():
+    site = deployed(server("worker", "w:1", update=STOP_FIRST))
+    old = site.only("worker")
+    site.keeps_running.add(old.id)
+    site.send(server("worker", "w:2", update=STOP_FIRST))
+    site.run(3)
+    site.stall(old.node_id)
+    site.run(19)
+    site.reconnect(old.node_id)
+    site.run(10)
+    assert ("worker", "w:2") not in site.started
+    site.keeps_running.clear()
+    site.run(3)
+    assert ("worker", "w:2") in site.started

@@ -34,6 +34,7 @@ from manager.queries.bindings import group_bindings, policy_of, present, unbound
 from manager.queries.data import unbound_data
 from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
 from manager.queries.nodes import hostname_of
+from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
 from manager.queries.tasks import is_live, is_running
 from manager.state.store import Transaction, View
@@ -210,7 +211,7 @@ def _unspread(view: View, rehearsal: Rehearsal, node: Node, lost: Mapping[str, S
     if not movable:
         return []
     with rehearsal.without(node, has_quorum=True):
-        return sorted(service.spec.name for service in movable if _nodes_of(view, service) - {node.id})
+        return sorted(service.spec.name for service in movable if _rebalance_targets(view, service) - {node.id})
 
 
 def _has_only_movable_replicas_on(view: View, service: Service, node: Node) -> bool:
@@ -226,10 +227,11 @@ def _has_only_movable_replicas_on(view: View, service: Service, node: Node) -> b
     return not any(unbound_data(view, member) for member in members_of(view, service))
 
 
-def _nodes_of(view: View, service: Service) -> set[str]:
-    """Return the ids of the nodes to which the service's live tasks are assigned."""
+def _rebalance_targets(view: View, service: Service) -> set[str]:
+    """Return the ids of the nodes with the service's live tasks, except those to which a rebalance moves nothing."""
     live = filter(is_live, view.tasks_of_service(service.id))
-    return {task.node_id for task in live if task.status.state >= TaskState.ASSIGNED}
+    assigned = {task.node_id for task in live if task.status.state >= TaskState.ASSIGNED}
+    return {node_id for node_id in assigned if not shortages_of(view.node(node_id))}
 
 
 def _advice_to_rebalance(names: Sequence[str]) -> Finding:

@@ -18,6 +18,7 @@ from core.model import (
     RestartPolicy,
     ServiceMode,
     ServiceSpec,
+    Shortage,
     UpdateOrder,
     VolumeAction,
 )
@@ -148,6 +149,14 @@ def test_replicas_on_one_node_get_the_advice_to_rebalance_which_ends_the_warning
 )
 def test_no_rebalance_is_advised_if_it_would_move_nothing(service):
     assert [item for item in risks(deployed_on_one_node(service)) if "rebalance" in item.command] == []
+
+
+@pytest.mark.parametrize(("under_pressure", "is_advised"), [("b", True), ("c", True), ("bc", False)])
+def test_node_under_pressure_has_no_room_for_a_rebalance(under_pressure, is_advised):
+    cluster = deployed_on_one_node(spec(2))
+    for name in under_pressure:
+        cluster.change_node(name, description=replace(cluster.node(name).description, shortages=(Shortage.DISK,)))
+    assert any("rebalance" in item.command for item in risks(cluster)) == is_advised
 
 
 def test_no_task_is_replaced_without_a_quorum():

@@ -1843,6 +1843,7 @@ class NodeDescription(_message.Message):
     ENCRYPTION_PROBLEM_FIELD_NUMBER: _builtins.int
     REPORTS_FIELD_NUMBER: _builtins.int
     SHORTAGES_FIELD_NUMBER: _builtins.int
+    OVERLOADS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1879,6 +1880,8 @@ class NodeDescription(_message.Message):
     def reports(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeReport]: ...
     @_builtins.property
     def shortages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def overloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___Overload]: ...
     def __init__(
         self,
         *,
@@ -1904,14 +1907,46 @@ class NodeDescription(_message.Message):
         encryption_problem: _builtins.str = ...,
         reports: _abc.Iterable[Global___NodeReport] | None = ...,
         shortages: _abc.Iterable[_builtins.str] | None = ...,
+        overloads: _abc.Iterable[Global___Overload] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "overloads", b"overloads", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
+
+@_typing.final
+class Overload(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESOURCE_FIELD_NUMBER: _builtins.int
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    USED_FIELD_NUMBER: _builtins.int
+    TOTAL_FIELD_NUMBER: _builtins.int
+    IS_PROLONGED_FIELD_NUMBER: _builtins.int
+    resource: _builtins.str
+    service_id: _builtins.str
+    used: _builtins.int
+    total: _builtins.int
+    is_prolonged: _builtins.bool
+    def __init__(
+        self,
+        *,
+        resource: _builtins.str = ...,
+        service_id: _builtins.str = ...,
+        used: _builtins.int = ...,
+        total: _builtins.int = ...,
+        is_prolonged: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_prolonged", b"is_prolonged", "resource", b"resource", "service_id", b"service_id", "total", b"total", "used", b"used"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Overload: _TypeAlias = Overload  # noqa: Y015
 
 @_typing.final
 class NodeReport(_message.Message):

@@ -38,7 +38,7 @@ from worker.feeds.router import RouterFollower
 from worker.images import Images
 from worker.link import Connect
 from worker.network import Networks, NoNetworks
-from worker.node_watch import NodeWatch
+from worker.node_watch import MeasureOverloads, NodeWatch
 from worker.session.connections import TOLERANCE
 from worker.session.keeper import SessionKeeper
 from worker.session.managers import ManagerList
@@ -59,9 +59,9 @@ class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `errors` returns NodeDescription.daemon_errors, `reports` further NodeDescription.reports, and `shortages` measures
-    NodeDescription.shortages. `on_info` is called on the event loop. `first_standby_check` multiplies the time until
-    the first standby sessions are opened.
+    `errors` returns NodeDescription.daemon_errors, `reports` further NodeDescription.reports, and `shortages` and
+    `overloads` measure the fields with these names. `on_info` is called on the event loop. `first_standby_check`
+    multiplies the time until the first standby sessions are opened.
     """
 
     def __init__(
@@ -87,6 +87,7 @@ class Agent:
         errors: Callable[[], tuple[str, ...]] = tuple,
         reports: Callable[[], tuple[NodeReport, ...]] = tuple,
         shortages: Callable[[], tuple[str, ...]] = tuple,
+        overloads: MeasureOverloads | None = None,
         version: str = "",
         machine_id: str = "",
         timeout_factor: int = 1,
@@ -113,7 +114,7 @@ class Agent:
         self._accepts_images = images is not None
         self._version = version
         self._machine_id = machine_id
-        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports, shortages)
+        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports, shortages, overloads)
         self._worker = Worker(executor, database, self._reporter, clock, self._node.measure_shortage)
         self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)

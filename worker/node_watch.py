@@ -2,12 +2,12 @@
 
 import asyncio
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from core.faults import describe
 from core.logs import logger
-from core.model import NodeDescription, NodeReport
+from core.model import NodeDescription, NodeReport, Overload
 from worker.executor import Executor
 from worker.network import Networks
 from worker.notices import recent_repairs
@@ -23,6 +23,9 @@ node keeps its tasks."""
 
 log = logger("worker.node")
 
+MeasureOverloads = Callable[[Sequence[str]], Awaitable[tuple[Overload, ...]]]
+"""Takes the node's shortages."""
+
 
 class NodeWatch:
     """Keeps `description` up to date, and calls `on_change` after each change."""
@@ -36,6 +39,7 @@ class NodeWatch:
         errors: Callable[[], tuple[str, ...]],
         reports: Callable[[], tuple[NodeReport, ...]] = tuple,
         shortages: Callable[[], tuple[str, ...]] = tuple,
+        overloads: MeasureOverloads | None = None,
     ) -> None:
         self.description = NodeDescription()
         self._executor = executor
@@ -45,6 +49,7 @@ class NodeWatch:
         self._errors = errors
         self._reports = reports
         self._shortages = shortages
+        self._overloads = overloads
         self._down_since: float | None = None
         self._wake = asyncio.Event()
         executor.on_change(self.check_now)
@@ -95,12 +100,15 @@ class NodeWatch:
 
     async def _read(self) -> NodeDescription:
         found, problems = await self._executor.describe(), self._networks.problems
+        shortages = self._shortages()
+        overloads = await self._overloads(shortages) if self._overloads is not None else ()
         return dataclasses.replace(
             found,
             network_features=self._networks.features,
             network_problems=tuple(report.message for report in problems),
             reports=(*problems, *recent_repairs(), *self._reports()),
-            shortages=self._shortages(),
+            shortages=shortages,
+            overloads=overloads,
             encryption_problem=self._networks.encryption_problem,
             host_subnets=self._networks.host_subnets,
             host_routes=(*self._networks.host_routes, *found.host_routes),

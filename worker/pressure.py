@@ -1,4 +1,4 @@
-"""Measures whether the node lacks disk space, inodes or memory. The scheduler uses such a node last."""
+"""Measures whether the node lacks disk space, inodes, memory or process ids. The scheduler uses such a node last."""
 
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -8,10 +8,11 @@ from pathlib import Path
 import psutil
 
 from core.linux.filesystems import Usage, space_of
+from core.linux.pids import pid_usage
 from core.model import Shortage
 
 _LOW_SHARE = 0.05
-_ENOUGH = {Shortage.DISK: 2 << 30, Shortage.INODES: 50_000, Shortage.MEMORY: 256 << 20}
+_ENOUGH = {Shortage.DISK: 2 << 30, Shortage.INODES: 50_000, Shortage.MEMORY: 256 << 20, Shortage.PIDS: 1000}
 """These free amounts are no shortage, however small their share is."""
 _RECOVERY_FACTOR = 1.5
 HOLD_SECONDS = 120.0
@@ -19,10 +20,15 @@ HOLD_SECONDS = 120.0
 
 
 class Pressure:
-    """`disks` returns a path on each disk that tasks need."""
+    """`disks` returns a path on each disk that tasks need. `cgroup` is the group of all tasks, if they share one."""
 
-    def __init__(self, disks: Callable[[], Iterable[Path]], clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, disks: Callable[[], Iterable[Path]], clock: Callable[[], float] = time.monotonic, cgroup: str = ""
+    ) -> None:
+        self.totals: dict[Shortage, int] = {}
+        """The amount of each resource, used or free, when it was last found short."""
         self._disks = disks
+        self._cgroup = cgroup
         self._clock = clock
         self._ends: dict[Shortage, float] = {}
 
@@ -30,11 +36,13 @@ class Pressure:
         """Take a measurement, and return what the node lacks."""
         now = self._clock()
         for kind, usage in self._measure():
-            limit = min(_ENOUGH[kind], _LOW_SHARE * (usage.used + usage.free))
+            total = usage.used + usage.free
+            limit = min(_ENOUGH[kind], _LOW_SHARE * total)
             if kind in self._ends:
                 limit *= _RECOVERY_FACTOR
             if usage.free < limit:
                 self._ends[kind] = now + HOLD_SECONDS
+                self.totals[kind] = total
         self._ends = {kind: end for kind, end in self._ends.items() if now < end}
         return tuple(kind for kind in Shortage if kind in self._ends)
 
@@ -46,3 +54,5 @@ class Pressure:
                 yield Shortage.INODES, space.inodes
         memory = psutil.virtual_memory()
         yield Shortage.MEMORY, Usage(memory.total - memory.available, memory.available)
+        with suppress(OSError):  # a sandbox may hide these files
+            yield Shortage.PIDS, pid_usage(self._cgroup)

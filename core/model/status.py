@@ -36,6 +36,31 @@ class Shortage(StrEnum):
     DISK = "disk"
     INODES = "inodes"
     MEMORY = "memory"
+    PIDS = "pids"
+
+
+CPU = "cpu"
+"""The resource of an Overload that is no Shortage, because busy CPUs do not change scheduling."""
+
+
+@dataclass(frozen=True, slots=True)
+class Overload:
+    """A resource of a node that is almost used up, and the service without a limit that has taken most of it."""
+
+    resource: str = ""
+    """Shortage.MEMORY, Shortage.PIDS or CPU. A newer node can send other values."""
+    service_id: str = ""
+    """Empty if no such service has a large share."""
+    used: int = 0
+    """What the service's tasks on the node have taken: bytes, process ids or nano-CPUs."""
+    total: int = 0
+    is_prolonged: bool = False
+    """Whether the service has saturated the CPUs for an hour."""
+
+    @property
+    def share(self) -> float:
+        """The service's part, from 0 to 1."""
+        return self.used / max(1, self.total)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +117,8 @@ class NodeDescription:
     """The `network_problems` with their codes, recent repairs, and full disks. Empty before version 0.4.0."""
     shortages: tuple[str, ...] = ()
     """Values of Shortage. Empty before version 0.5.0."""
+    overloads: tuple[Overload, ...] = ()
+    """Empty before version 0.5.0."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,12 +4,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.model import Network, Node, NodeDescription, NodeState, Service, Shortage, Task
+from core.model import Network, Node, NodeDescription, NodeState, Service, Task
 from core.model.network import is_encrypted
 from core.model.status import NodeReport, ReportCode
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from core.words import pluralize
+from manager.diagnosis.pressure import of_pressure
 from manager.diagnosis.remedies import network_errors, unserved_ports
 from manager.networks.encryption_problems import failed_handshakes, with_encryption_problems
 from manager.networks.overlaps import with_overlaps
@@ -19,7 +20,6 @@ from manager.queries.encryption import uses_encrypted_network
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
 from manager.queries.ingress_network import ingress_bindings
 from manager.queries.nodes import KEPT_RETURNS, hostname_of, remedy_while_down
-from manager.queries.pressure import pressure_text, shortages_of
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.storage.paths.advice import folders_on
@@ -65,18 +65,11 @@ def _of_node(view: View, node: Node) -> Iterator[Finding]:
         yield Finding(Code.NODE, Severity.WARNING, text)
     yield from (Finding(Code.PORT, Severity.WARNING, error.message) for error in node.port_errors)
     yield from (Finding(Code.NETWORK, Severity.WARNING, error.message) for error in node.network_errors)
-    if shortages := shortages_of(node):
-        yield Finding(Code.PRESSURE, Severity.WARNING, f"node {pressure_text(shortages)}", _relief(shortages))
+    yield from of_pressure(view, node)
     for report in _reports_of(node):
         code = _CODES.get(report.code, Code.HOST)
         severity = Severity.ERROR if code is Code.DATA_PATH else Severity.WARNING
         yield Finding(code, severity, report.message, _JOURNAL if code is Code.DAEMON else "")
-
-
-def _relief(shortages: Sequence[str]) -> str:
-    if Shortage.MEMORY in shortages:
-        return "`pyswarm stats` shows which services take the memory; give them limits and reservations, or add memory"
-    return "delete files there, or enlarge the disk"
 
 
 def _often_silent(node: Node, now: int) -> Iterator[Finding]:

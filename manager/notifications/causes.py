@@ -11,6 +11,7 @@ from core.settings.releases import ACTIVE, State
 from core.settings.routes import ROUTER_NAME
 from manager.queries.finding import CLUSTER, ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind
 from manager.queries.nodes import hostname_of
+from manager.queries.pressure import shortages_of
 from manager.queries.releases import newest_release
 from manager.queries.tasks import is_dead
 from manager.state.store import View
@@ -25,11 +26,20 @@ _URGENT_WARNINGS = (
     Code.FAILURES,
     Code.OFTEN_SILENT,
     Code.OUT_OF_MEMORY,
+    Code.PRESSURE,
     Code.RELEASE,
     Code.ROLLED_BACK,
     Code.VOLUME,
 )
-_REPORTED_SEPARATELY = (Code.DISK, Code.CERTIFICATE, Code.BACKUP, Code.CLONE, Code.OFTEN_SILENT, Code.OUT_OF_MEMORY)
+_REPORTED_SEPARATELY = (
+    Code.DISK,
+    Code.CERTIFICATE,
+    Code.BACKUP,
+    Code.CLONE,
+    Code.OFTEN_SILENT,
+    Code.OUT_OF_MEMORY,
+    Code.PRESSURE,
+)
 """Other problems of the same subject must not hide these."""
 _EFFECTS_OF_A_LOST_NODE = (Code.NODE, Code.PLACEMENT, Code.VOLUME, Code.NO_SERVERS, Code.IMAGE, Code.ROUTER, Code.CRON)
 _UNTIL_REPLACED = (Code.RELEASE, Code.ROLLED_BACK)
@@ -95,9 +105,9 @@ def problems_in(view: View, findings: Iterable[Finding], now: int) -> Problems:
         cause = own if origin is None else _Cause(origin)
         problem = found.setdefault(cause.key, Problem(cause.title))
         problem.findings.append(finding)
-        if is_urgent and not _is_planned(view, cause.owner):
+        if is_urgent and not _is_planned(view, cause.owner) and not _has_only_busy_cpus(view, cause):
             problem.is_urgent = True
-        problem.stage = max(problem.stage, _stage(view, cause.owner, problem))
+        problem.stage = max(problem.stage, _stage(view, cause, problem))
     for key, problem in found.items():
         _put_effects_last(problem, key)
     return Problems(found, frozenset(unresolved))
@@ -175,8 +185,15 @@ def _is_planned(view: View, owner: Subject) -> bool:
     return release is not None and release.state in ACTIVE
 
 
-def _stage(view: View, owner: Subject, problem: Problem) -> int:
-    """Return a number that rises with a further failed release, a volume's further problem, or an expiry."""
+def _has_only_busy_cpus(view: View, cause: _Cause) -> bool:
+    return cause.topic is Code.PRESSURE and not shortages_of(view.node(cause.owner.id))
+
+
+def _stage(view: View, cause: _Cause, problem: Problem) -> int:
+    """Return a number that rises with a further failed release, problem of a volume or shortage, or with an expiry."""
+    owner = cause.owner
+    if cause.topic is Code.PRESSURE:
+        return len(shortages_of(view.node(owner.id)))
     if owner.kind is SubjectKind.STACK and (release := newest_release(view, owner.name)):
         return release.number
     if owner.kind is SubjectKind.VOLUME:

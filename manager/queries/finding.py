@@ -85,7 +85,7 @@ class Code(StrEnum):
     DISK = "disk"
     """A node's disk has used 85 % of its bytes or inodes, or will be full within two days."""
     PRESSURE = "pressure"
-    """A node has almost no disk space, inodes or memory left, so it gets new tasks last."""
+    """A node lacks disk space, inodes, memory or process ids and gets new tasks last, or its CPUs are saturated."""
     VERSIONS = "versions"
     """The nodes run different versions of pyswarm."""
     BACKUP = "backup"

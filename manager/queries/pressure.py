@@ -7,7 +7,7 @@ from core.model import Node, Shortage, Task
 from core.model.status import ReportCode
 from manager.queries.tasks import was_rejected
 
-_NOUNS: dict[str, str] = {Shortage.DISK: "disk space"}
+_NOUNS: dict[str, str] = {Shortage.DISK: "disk space", Shortage.PIDS: "process ids"}
 
 
 def shortages_of(node: Node | None) -> tuple[str, ...]:

@@ -32,7 +32,7 @@ class Nodes:
         self._changed: set[str] = set()
         self.suspects: set[NodeInfo] = set()
         self.under_pressure: set[NodeInfo] = set()
-        """The nodes that lack disk space, inodes or memory."""
+        """The nodes that lack disk space, inodes, memory or process ids."""
 
     def __iter__(self) -> Iterator[NodeInfo]:
         return iter(self._nodes.values())

@@ -152,7 +152,9 @@ class Visible:
         """Return the node without its reports, which name the services and volumes of all teams."""
         description = node.description
         if description is not None:
-            description = replace(description, engine_error="", network_problems=(), daemon_errors=(), reports=())
+            description = replace(
+                description, engine_error="", network_problems=(), daemon_errors=(), reports=(), overloads=()
+            )
         volumes = node.volumes
         if volumes is not None:
             own_volumes = tuple(item for item in volumes.volumes if self._rights.role_for(item.name))

@@ -94,7 +94,7 @@ PURE_MODULES = {
     "worker/network/tunnel": "plan",
     "worker/router": "certificates config container counters layout",
     "worker/session": "managers",
-    "worker/usage": "counters report sample",
+    "worker/usage": "consumers counters report sample saturation",
     "worker/volumes": "restic_output rsync_output rules snapshot_choice",
 }
 """For each folder: its pure modules. `*` stands for all modules in the folder."""

@@ -1,1 +1,1 @@
-"""Measures what the node and its containers use. Nothing is read unless somebody asks."""
+"""Measures what the node and its containers use. Tasks' counters are read on request, and during an overload."""

@@ -68,7 +68,7 @@ class LeaderCollector(Collector):
             if node.clones:
                 clones.add_metric([node.id, name], len(node.clones))
         yield clones
-        text = "1 for what a node lacks, so that it gets new tasks last: disk, inodes or memory"
+        text = "1 for what a node lacks, so that it gets new tasks last: disk, inodes, memory or pids"
         pressure = GaugeMetricFamily("swarm_node_pressure", text, labels=["node_id", "node_name", "resource"])
         for node, name in self._nodes:
             for shortage in shortages_of(node):

@@ -53,6 +53,7 @@ from worker.pressure import Pressure
 from worker.session.connections import Connections
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
+from worker.usage.overloads import Overloads
 from worker.usage.server import UsageServer
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
@@ -119,6 +120,8 @@ class Member:
         )
 
     def _new_agent(self, managers: tuple[str, ...], data_path_addr: str, streams: StreamServer) -> Agent:
+        tasks_cgroup = self._config.cgroup_parent if self._config.executor == "native" else ""
+        pressure = Pressure(lambda: self.disks.spaces, cgroup=tasks_cgroup)
         return Agent(
             connect=self._connections.connect,
             managers=managers,
@@ -135,7 +138,8 @@ class Member:
             data_path_addr=data_path_addr,
             errors=lambda: (*self._problems, *self._faults.messages),
             reports=lambda: self.disks.reports,
-            shortages=Pressure(lambda: self.disks.spaces).shortages,
+            shortages=pressure.shortages,
+            overloads=Overloads(self.meter, pressure).measure,
             streams=streams,
             volumes=self.volumes,
             images=self.images,

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Quota, Secret, SecretSpec
+from core.model import Overload, Quota, Secret, SecretSpec, Shortage
 from manager.teams.visible import Visible
 from proto.streams_pb2 import ContainerFacts, EngineResponse, StreamFrame
 from pyswarm.dashboard.views.reasons import with_commands
@@ -74,6 +74,19 @@ async def test_release_quotes_no_report_of_a_node(gateway: RunningGateway, ana, 
     assert "blog_data" in (await call(session, "GET", "http://d/pyswarm/stacks/shop/releases/1"))[1]
     status, text = await call(ana, "GET", "/pyswarm/stacks/shop/releases/1")
     assert (status, "blog_data" in text) == (200, False)
+
+
+async def test_pressure_names_no_service_outside_the_team(gateway: RunningGateway, ana, session) -> None:
+    await gateway.cluster.run("billing")
+    hungry = gateway.cluster.store.service_by_name("billing")
+    (node,) = gateway.cluster.store.nodes()
+    overloads = (Overload(Shortage.MEMORY, hungry.id, 3, 4),)
+    description = replace(node.description, shortages=(Shortage.MEMORY,), overloads=overloads)
+    await gateway.cluster.write(lambda tx: tx.change(node, description=description))
+    assert "billing has taken 75 %" in (await call(session, "GET", "http://d/pyswarm/findings"))[1]
+    _, text = await call(ana, "GET", "/pyswarm/findings")
+    assert "lacks memory" in text
+    assert "billing" not in text
 
 
 async def test_foreign_name_in_a_body_is_refused_before_other_checks(gateway: RunningGateway, ana) -> None:

@@ -1,4 +1,4 @@
-"""Good deployments succeed while the disk of one node is full."""
+"""Good deployments succeed while the disk of one node is full, and a node names the cause of its pressure."""
 
 import subprocess
 from pathlib import Path
@@ -63,3 +63,25 @@ def test_releases_avoid_the_node_with_a_full_disk(tmp_path: Path, native: tuple[
         wait_for("the pressure ends", lambda: "Shortages" not in cluster.nodes()["w2"]["Description"], 240)
         deploy(cluster, file, 6)
         assert full in {task["NodeID"] for task in cluster.wait_running("shop_web", 3)}
+
+
+def test_native_node_names_the_service_that_takes_its_process_ids() -> None:
+    with new_hosts(managers=1, workers=0, native=("m1",)) as cluster:
+        cluster.form()
+        flags = ("--detach", "--no-resolve-image")
+        cluster.pyswarm("m1", "service", "create", *flags, "--name", "quiet", "busybox", "sleep", "3600")
+        cluster.wait_running("quiet", 1)
+        group = cluster.host("m1").cgroup.engine_parent
+        limits = (Path(f"/sys/fs/cgroup{hierarchy}{group}/pids.max") for hierarchy in ("/pids", ""))
+        next(filter(Path.exists, limits)).write_text("200")
+        script = "for i in $(seq 192); do sleep 3600 & done; wait"
+        cluster.pyswarm("m1", "service", "create", *flags, "--name", "hungry", "busybox", "sh", "-c", script)
+
+        def pressure() -> list[dict[str, str]]:
+            return [item for item in status(cluster)[1]["Findings"] if item["Code"] == "pressure"]
+
+        wait_for("the node reports its pressure", pressure, 90)
+        (finding,) = pressure()
+        print(finding)
+        assert finding["Message"].startswith("node lacks process ids, so it gets new tasks last; hungry has taken 9")
+        assert finding["Remedy"].endswith("pyswarm service update --limit-pids NUMBER hungry")

@@ -88,10 +88,10 @@ def test_only_a_scope_of_the_relay_itself_is_changed(tmp_path, calls, group, is_
 @pytest.mark.parametrize(("before", "after"), [("max", 8000), (50, 50)])
 def test_native_tasks_leave_process_ids_to_the_host_unless_they_have_a_limit(tmp_path, monkeypatch, before, after):
     monkeypatch.setattr(cgroups, "ROOT", tmp_path)
-    monkeypatch.setattr(cgroups, "_KERNEL", tmp_path)
+    monkeypatch.setattr("core.linux.pids._PROC", tmp_path)
     monkeypatch.setattr(cgroups, "layout", lambda: cgroups.Layout.V2)
-    write(tmp_path / "pid_max", 32768)
-    write(tmp_path / "threads-max", 10000)
+    write(tmp_path / "sys/kernel/pid_max", 32768)
+    write(tmp_path / "sys/kernel/threads-max", 10000)
     limit = write(tmp_path / "pyswarm/pids.max", before)
     cgroups.Cgroup("/pyswarm/container").parent.limit_pids()
     assert int(limit.read_text()) == after

@@ -13,15 +13,22 @@ from core.model import (
     NodeState,
     Notifier,
     NotifierSpec,
+    Overload,
     Placement,
     ResourceRequirements,
     Resources,
+    RestartCondition,
+    RestartPolicy,
     RunOptions,
+    ServiceMode,
+    Shortage,
     TaskState,
     TaskStatus,
     VolumeAction,
     VolumeJobKind,
 )
+from core.model.status import CPU
+from core.settings.labels import STACK
 from manager.diagnosis import status_of
 from manager.diagnosis.cluster import merged, of_objects
 from manager.dispatcher.nodes import register, set_state
@@ -185,6 +192,69 @@ def test_task_that_exceeds_its_own_memory_limit_once_gives_no_message(cluster):
     limited = spec(resources=ResourceRequirements(limits=Resources(memory_bytes=64 << 20)))
     kill_for_memory(cluster, cluster.deploy(limited))
     assert cluster.watch(960) == []
+
+
+def report_overloads(cluster: Watched, *overloads: Overload) -> list[Finding]:
+    """Let node a report the overloads and their shortages. Return its findings."""
+    shortages = tuple(item.resource for item in overloads if item.resource != CPU)
+    description = replace(cluster.node("a").description, shortages=shortages, overloads=overloads)
+    cluster.change_node("a", description=description)
+    return [item for item in of_objects(cluster.store, cluster.now) if item.code is Code.PRESSURE]
+
+
+def test_messages_name_the_services_that_take_the_memory_and_the_process_ids(cluster):
+    memory = Overload(Shortage.MEMORY, cluster.deploy(spec()).id, 3 << 30, 4 << 30)
+    of_stack = replace(spec(name="shop_api"), labels={STACK: "shop"})
+    pids = Overload(Shortage.PIDS, cluster.deploy(of_stack).id, 7900, 8000)
+    report_overloads(cluster, memory)
+    assert cluster.watch(30) == ["Problem: node a (pressure)"]
+    assert "new tasks last; web has taken 75 % of the memory (3GiB of 4GiB)" in cluster.received[0].body
+    assert "pyswarm service update --limit-memory SIZE web" in cluster.received[0].body
+    assert cluster.watch(3600) == []
+    report_overloads(cluster, memory, pids)
+    assert cluster.watch(30) == ["Problem: node a (pressure)"]
+    assert "shop_api has taken 99 % of the process ids (7900 of 8000)" in cluster.received[1].body
+    assert "SIZE web; give shop_api a limit: use `deploy.resources.limits.pids`" in cluster.received[1].body
+    report_overloads(cluster)
+    assert cluster.watch(60) == ["Resolved: node a (pressure)"]
+
+
+def test_pressure_blames_no_service_that_is_small_or_gone_or_has_got_a_limit(cluster):
+    plain = "node lacks memory, so it gets new tasks last"
+    (found,) = report_overloads(cluster, Overload(Shortage.MEMORY))
+    assert found.message == f"{plain}; no service without a limit has a large share of the memory"
+    limited = cluster.deploy(spec(resources=ResourceRequirements(limits=Resources(memory_bytes=64 << 20))))
+    for service_id in (limited.id, "removed"):
+        (found,) = report_overloads(cluster, Overload(Shortage.MEMORY, service_id, 3, 4))
+        assert (found.message, found.command) == (plain, "")
+
+
+@pytest.mark.parametrize(
+    ("service", "is_prolonged"),
+    [
+        (spec(), False),
+        (spec(mode=ServiceMode.REPLICATED_JOB), True),
+        (spec(restart=RestartPolicy(RestartCondition.NONE)), True),
+    ],
+    ids=["minutes", "job", "one-shot"],
+)
+def test_busy_cpus_are_only_a_note_for_minutes_and_for_batch_jobs(cluster, service, is_prolonged):
+    (found,) = report_overloads(
+        cluster, Overload(CPU, cluster.deploy(service).id, 1_840_000_000, 2 * SECOND, is_prolonged)
+    )
+    assert found.severity is Severity.NOTE
+    assert found.message.endswith("web has taken 92 % of the CPUs (1.8 of 2)")
+    assert cluster.watch(900) == []
+
+
+def test_cpus_that_a_service_saturates_for_an_hour_give_a_late_message_that_hides_no_shortage(cluster):
+    busy = Overload(CPU, cluster.deploy(spec()).id, 2 * SECOND, 2 * SECOND, is_prolonged=True)
+    report_overloads(cluster, busy)
+    assert cluster.watch(590) == []
+    assert cluster.watch(30) == ["Problem: node a (pressure)"]
+    assert "pyswarm service update --limit-cpu NUMBER web" in cluster.received[0].body
+    report_overloads(cluster, busy, Overload(Shortage.MEMORY))
+    assert cluster.watch(30) == ["Problem: node a (pressure)"]
 
 
 def test_receiver_that_is_down_is_a_finding_and_gets_its_messages_later(cluster):

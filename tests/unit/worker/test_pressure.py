@@ -1,4 +1,4 @@
-"""When a node reports that it lacks disk space, inodes or memory."""
+"""When a node reports that it lacks disk space, inodes, memory or process ids."""
 
 import asyncio
 from pathlib import Path
@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from core.linux import pids
 from core.linux.filesystems import Space, Usage
 from core.model import Shortage, TaskState
 from tests.support.data.tasks import make_task
@@ -24,6 +25,7 @@ class Machine:
         self.usage = {kind: Usage(GB, GB) for kind in Shortage}
         monkeypatch.setattr(pressure, "space_of", self._space)
         monkeypatch.setattr(psutil, "virtual_memory", self._memory)
+        monkeypatch.setattr(pressure, "pid_usage", lambda cgroup: self.usage[Shortage.PIDS])
         self.shortages = Pressure(lambda: [Path("/")], lambda: self.now).shortages
 
     def _space(self, path: Path) -> Space:
@@ -45,12 +47,42 @@ class Machine:
         (Shortage.MEMORY, Usage(4 * GB, 100 * MB), True),
         (Shortage.MEMORY, Usage(900 * MB, 100 * MB), False),
         (Shortage.MEMORY, Usage(63 * GB, GB), False),
+        (Shortage.PIDS, Usage(32_000, 768), True),
+        (Shortage.PIDS, Usage(100, 900), False),
+        (Shortage.PIDS, Usage(4_000_000, 100_000), False),
     ],
 )
 def test_shortage_needs_a_small_share_and_a_small_amount(monkeypatch, kind: Shortage, usage: Usage, is_short: bool):
     machine = Machine(monkeypatch)
     machine.usage[kind] = usage
     assert machine.shortages() == (kind,) * is_short
+
+
+@pytest.mark.parametrize(
+    ("folder", "limit", "expected"),
+    [
+        ("pyswarm", "800", Usage(790, 10)),
+        ("pids/pyswarm", "800", Usage(790, 10)),
+        ("pyswarm", "700", Usage(790, 0)),
+        ("pyswarm", "max", Usage(900, 100)),
+        ("pyswarm", "5000", Usage(900, 100)),
+        ("other", "800", Usage(900, 100)),
+    ],
+)
+def test_the_tighter_limit_of_process_ids_counts(tmp_path, monkeypatch, folder: str, limit: str, expected: Usage):
+    files = {
+        "loadavg": "0.10 0.20 0.30 2/900 4711",
+        "sys/kernel/pid_max": "32768",
+        "sys/kernel/threads-max": "1000",
+        f"{folder}/pids.max": limit,
+        f"{folder}/pids.current": "790",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    monkeypatch.setattr(pids, "_PROC", tmp_path)
+    monkeypatch.setattr(pids, "_CGROUPS", tmp_path)
+    assert pids.pid_usage("/pyswarm") == expected
 
 
 def test_shortage_does_not_flap(monkeypatch):

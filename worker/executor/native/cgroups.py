@@ -13,11 +13,12 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+from core.linux.pids import machine_limit
+
 ROOT = Path("/sys/fs/cgroup")
 _SECONDS = 10.0
 """The time that processes have to freeze or to die. They cannot while they wait for a disk."""
 _POLL_SECONDS = 0.005
-_KERNEL = Path("/proc/sys/kernel")
 _SHARE_OF_PIDS = 0.8
 
 
@@ -64,8 +65,7 @@ class Cgroup:
         limit = self._folder("pids") / "pids.max"
         with suppress(OSError):  # the machine may lack this controller
             if limit.read_text().strip() == "max":
-                available = min(int((_KERNEL / name).read_text()) for name in ("pid_max", "threads-max"))
-                limit.write_text(str(int(available * _SHARE_OF_PIDS)))
+                limit.write_text(str(int(machine_limit() * _SHARE_OF_PIDS)))
 
     def pids(self) -> list[int]:
         """Return the processes in the group and in the groups inside it."""

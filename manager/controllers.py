@@ -48,7 +48,7 @@ def new_controllers(
         Silences(),
         Orphans(),
         RootRotator(),
-        ConstraintEnforcer(),
+        ConstraintEnforcer(ids),
         VolumeKeeper(ids),
         PathKeeper(ids),
         RouterKeeper(ids),

@@ -1983,11 +1983,13 @@ class NodeStatus(_message.Message):
     ADDR_FIELD_NUMBER: _builtins.int
     DOWN_SINCE_FIELD_NUMBER: _builtins.int
     SILENCE_FIELD_NUMBER: _builtins.int
+    RELAY_RESPONDS_FIELD_NUMBER: _builtins.int
     state: _builtins.int
     message: _builtins.str
     addr: _builtins.str
     down_since: _builtins.int
     silence: _builtins.int
+    relay_responds: _builtins.bool
     def __init__(
         self,
         *,
@@ -1996,10 +1998,11 @@ class NodeStatus(_message.Message):
         addr: _builtins.str = ...,
         down_since: _builtins.int = ...,
         silence: _builtins.int = ...,
+        relay_responds: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "down_since", b"down_since", "message", b"message", "silence", b"silence", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "down_since", b"down_since", "message", b"message", "relay_responds", b"relay_responds", "silence", b"silence", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

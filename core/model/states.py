@@ -36,7 +36,7 @@ class Silence(IntEnum):
     NONE = 0
     """No task waits."""
     SHORT = 1
-    """All tasks wait, because the cluster's grace period is not over."""
+    """All tasks wait, because the node's grace period is not over."""
     LONG = 2
     """Only those tasks wait that no other node may take over."""
 

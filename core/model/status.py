@@ -130,6 +130,8 @@ class NodeStatus:
     down_since: int = 0
     """When the node was marked as down; 0 in other states, and if an earlier version has marked it."""
     silence: Silence = Silence.NONE
+    relay_responds: bool = False
+    """Whether the relay of a silent node responds, so that only its daemon is silent. See `may_extend_grace`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from manager.queries.bindings import policy_of, users_of
 from manager.queries.encryption import uses_encrypted_network
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
 from manager.queries.ingress_network import ingress_bindings
-from manager.queries.nodes import KEPT_RETURNS, hostname_of, remedy_while_down
+from manager.queries.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.storage.paths.advice import folders_on
@@ -108,6 +108,11 @@ def _not_ready(view: View, node: Node) -> Finding:
     cause = f" ({node.status.message})" if node.status.message else ""
     if node.status.state is not NodeState.DOWN:
         return Finding(Code.NODE, Severity.WARNING, f"node has no session with the leader yet{cause}")
+    if node.status.relay_responds and is_silent(node):
+        effect = "its containers seem to run, and new tasks that need them wait for its daemon"
+        return Finding(
+            Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", "see `systemctl status pyswarm` there"
+        )
     found = Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", remedy_while_down(node))
     if data or node.manager is not None:  # the findings about its data and the quorum have the first steps
         return found

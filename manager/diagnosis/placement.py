@@ -8,7 +8,7 @@ from core.words import pluralize, shortened
 from manager.orchestrator.ordered import ORDERED, waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait
-from manager.queries.nodes import hostname_of
+from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
 from manager.queries.tasks import example_task, host_of, is_live, may_have, neighbours, satisfies
 from manager.scheduler.verdicts import could_replace
@@ -27,6 +27,10 @@ def is_waiting(task: Task) -> bool:
 def is_on_down_node(view: View, task: Task) -> bool:
     node = view.node(task.node_id)
     return node is not None and node.status.state is NodeState.DOWN
+
+
+def _is_on_lost_node(view: View, task: Task) -> bool:
+    return is_on_down_node(view, task) and not is_silent(view.node(task.node_id))
 
 
 def unplaced(view: View, service: Service, live: Sequence[Task], now: int) -> Iterator[Finding]:
@@ -54,14 +58,14 @@ def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[F
 
 
 def _lost_volumes(view: View, name: str, live: Sequence[Task]) -> Iterator[Finding]:
-    stranded = [task for task in live if task.volumes and is_on_down_node(view, task)]
+    stranded = [task for task in live if task.volumes and _is_on_lost_node(view, task)]
     if stranded:
         tasks = f"{len(stranded)} of {len(live)} {pluralize(len(live), 'task')} of {name}"
         yield Finding(Code.NODE, Severity.ERROR, f"{tasks} cannot be replaced, because the node with the data is down")
 
 
 def _lost_paths(view: View, name: str, live: Sequence[Task]) -> Iterator[Finding]:
-    kept = next((task for task in live if is_on_down_node(view, task) and is_only_place(view, task)), None)
+    kept = next((task for task in live if _is_on_lost_node(view, task) and is_only_place(view, task)), None)
     if kept is None:
         return
     paths = access_of(view, kept)

@@ -180,7 +180,7 @@ def reason_of(task: Task) -> str:
 
 def is_fault_of_the_host(task: Task) -> bool:
     """Return whether the task's failure says nothing about the next task."""
-    if task.is_excused or was_evicted(task):
+    if task.is_excused or task.is_leaving or was_evicted(task):
         return True
     return any(part in task.status.err for part in (_POWER_LOSS, _REMOVED))
 

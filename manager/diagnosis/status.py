@@ -23,12 +23,14 @@ from manager.queries.tasks import (
     is_dead,
     is_dirty,
     is_live,
+    is_running,
     is_wanted,
     iteration_of,
     may_have,
     newest,
     replicas_of,
 )
+from manager.queries.waits import runs_to_its_end
 from manager.routing.canary import awaited
 from manager.state.store import View
 
@@ -163,7 +165,7 @@ def _slots(view: View, service: Service, now: int) -> list[Slot]:
             and task.status.state <= TaskState.REJECTED
             and task.job_iteration == iteration
             and (mode.is_job or not is_dirty(view, task, service))
-            and (_has_succeeded(task) or not (task.node_id and must_leave(view.node(task.node_id))))
+            and (_has_succeeded(task) or _has_usable_node(view, task))
         ]
         if not tasks:
             continue
@@ -172,6 +174,13 @@ def _slots(view: View, service: Service, now: int) -> list[Slot]:
         if isinstance(key, int) or is_wanted(slot.task) or ended_by_itself(slot.task):
             found.append(slot)
     return found
+
+
+def _has_usable_node(view: View, task: Task) -> bool:
+    """Return whether the task has no node yet, or may go on where it is. A job finishes on a drained node."""
+    if not task.node_id or not must_leave(view.node(task.node_id)):
+        return True
+    return is_live(task) and is_running(view, task) and runs_to_its_end(view, task)
 
 
 def _has_succeeded(task: Task) -> bool:

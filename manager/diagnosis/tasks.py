@@ -3,11 +3,12 @@
 from collections.abc import Iterator, Sequence
 
 from core.clock import SECOND
-from core.model import Readiness, ReadyState, Task, TaskState
+from core.model import Readiness, ReadyState, Silence, Task, TaskState
 from core.settings import ready
 from core.words import pluralize
 from manager.diagnosis.failures import next_try
 from manager.diagnosis.kills import of_killed_task
+from manager.diagnosis.moves import time_left
 from manager.diagnosis.placement import is_on_down_node, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.queries.finding import (
@@ -20,6 +21,8 @@ from manager.queries.finding import (
     severity_of_wait,
     whole_seconds,
 )
+from manager.queries.last_servers import last_servers, may_need
+from manager.queries.nodes import is_silent
 from manager.queries.tasks import is_live, label_of
 from manager.state.store import View
 from manager.storage.volumes import findings
@@ -95,6 +98,18 @@ def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
     if task.status.state is TaskState.READY:
         if task.desired_state is TaskState.READY:
             return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")
+        if reason := _wait_for_silent_node(view, task, now):
+            return Finding(Code.STARTING, Severity.WARNING, f"{message}: {reason}", task=task)
         if task.addresses:
             message += ": it waits until the nodes of its networks know its addresses"
     return Finding(Code.STARTING, severity_of_wait(age), message, task=task)
+
+
+def _wait_for_silent_node(view: View, task: Task, now: int) -> str:
+    """Return for which silent node the start of the task waits; empty if there is none."""
+    silent = {node.id: node for node in view.nodes() if is_silent(node)}
+    for server in last_servers(view, silent):
+        if may_need(view, task, server):
+            wait = time_left(view, silent[server.node_id], Silence.SHORT, now)
+            return f"it waits {wait}, because {label_of(view, server)} could not answer it while that node is down"
+    return ""

@@ -4,13 +4,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.model import Cluster, Node, Silence
-from manager.queries.nodes import end_of_silence
-from manager.state.store import Event, Transaction
+from core.model import Availability, Cluster, Node, Silence
+from manager.queries.last_servers import may_extend_grace
+from manager.queries.nodes import end_of_silence, is_silent
+from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers
 
 _RECONNECT_TIME = 10 * SECOND
 """A new leader ends no wait within this time (ns), because nodes could not return while there was no leader."""
+_RECHECK = 5 * SECOND
 _NEXT = {Silence.SHORT: Silence.LONG, Silence.LONG: Silence.NONE}
 
 
@@ -45,9 +47,19 @@ class Silences:
             return
         if node.status.down_since > now:  # the previous leader's clock was ahead
             node = tx.change(node, status=replace(node.status, down_since=now))
-        due = max(end_of_silence(tx, node, node.status.silence), self._earliest)
+        due = max(_end_of_wait(tx, node, now), self._earliest)
         if now < due:
             self._timers.set(node_id, due)
             return
         tx.change(node, status=replace(node.status, silence=_NEXT[node.status.silence]))
         self._check(tx, node_id, now)
+
+
+def _end_of_wait(view: View, node: Node, now: int) -> int:
+    """Return when (ns) the node's present silence ends, or must be checked again."""
+    if is_silent(node) and node.spec.availability is Availability.DRAIN:
+        return now
+    end = end_of_silence(view, node, node.status.silence)
+    if end <= now and node.status.relay_responds and may_extend_grace(view, node):
+        return now + _RECHECK
+    return end

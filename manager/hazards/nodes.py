@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from core.docker.images import engine_name, reference_of
 from core.model import Availability, Node, Service, Task
 from core.settings.hazards import HazardCode
+from core.settings.routes import is_router
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal
 from manager.hazards.services import unmet_constraints
@@ -12,7 +13,8 @@ from manager.images.usage import last_copies_on
 from manager.queries.bindings import moves_on_drain, policy_of, users_of
 from manager.queries.data import unbound_data
 from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_live
+from manager.queries.paths import is_only_place
+from manager.queries.tasks import is_live, may_have
 from manager.state.store import View
 from manager.storage.paths import advice
 from manager.storage.volumes.problems import homed_on
@@ -50,6 +52,21 @@ def of_drain(view: View, node: Node) -> Iterator[Hazard]:
             yield Hazard(HazardCode.SPLIT, f"{stays}, and tasks of {users} start elsewhere WITHOUT it")
     yield from (Hazard(HazardCode.STOPPED, text) for text in advice.of_drain(view, node))
     yield from _unbound_volumes(view, node)
+    yield from _without_other_node(view, node)
+
+
+def _without_other_node(view: View, node: Node) -> Iterator[Hazard]:
+    """Yield a hazard about the services that can run only on this node. Those with data have their own."""
+    services = {service.spec.name: service for service, task in _tasks_on(view, node) if _only_moves(view, task)}
+    others = [other for other in view.nodes() if other.id != node.id]
+    names = [name for name, item in services.items() if not any(may_have(view, other, item) for other in others)]
+    if names:
+        yield Hazard(HazardCode.STOPPED, f"no other node can take the tasks of {_listed(names)}, so they stop")
+
+
+def _only_moves(view: View, task: Task) -> bool:
+    is_server = bool(task.slot) and task.main is None and task.job_iteration is None and not is_router(task)
+    return is_server and not task.volumes and not is_only_place(view, task)
 
 
 def removal(view: View, proposal: Proposal) -> Iterator[Hazard]:

@@ -4,8 +4,10 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from core.model import Node, Resources, Task, TaskState, Team
+from core.ids import IdSource
+from core.model import Node, Resources, ServiceMode, Task, TaskState, Team
 from manager.orchestrator.moves import moves_start_first
+from manager.orchestrator.restart import replace_task
 from manager.queries.encryption import can_encrypt, uses_encrypted_network
 from manager.queries.nodes import is_usable
 from manager.queries.sidecars import main_task_of
@@ -13,6 +15,7 @@ from manager.queries.tasks import (
     LOST_ENCRYPTION,
     LOST_RESOURCES,
     UNMET_CONSTRAINTS,
+    holds_slot,
     in_order,
     is_live,
     satisfies,
@@ -32,10 +35,11 @@ class ConstraintEnforcer:
 
     Tasks are set to REJECTED if their node no longer satisfies their constraints or reservations, or can no longer
     encrypt their networks. The restart policy determines whether they are replaced. Tasks on paused and drained nodes
-    are not checked. Unmet constraints let a job finish, and move a start-first task without a gap.
+    are not checked. Unmet constraints let a job finish, and move a replicated task as an update does.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, ids: IdSource) -> None:
+        self._ids = ids
         self._nodes: Worklist[str] = Worklist()
 
     def start(self, tx: Transaction, now: int) -> int | None:
@@ -68,7 +72,7 @@ class ConstraintEnforcer:
             if not is_open_to(tx, task.service_name, node):
                 _reject(tx, task, UNMET_CONSTRAINTS, now)
             elif not _is_allowed(tx, node, task):
-                _move(tx, task, now)
+                _move(tx, task, self._ids, now)
             elif not can_encrypt(node) and uses_encrypted_network(tx, task):
                 _reject(tx, task, LOST_ENCRYPTION, now)
             elif not free.reserve(task):
@@ -122,15 +126,18 @@ def _reservations(task: Task) -> Resources:
     return resources.reservations if resources and resources.reservations else Resources()
 
 
-def _move(tx: Transaction, task: Task, now: int) -> None:
-    """Take a task from a node that does not meet its constraints, as gently as its service allows."""
-    current = tx.task(task.id) or task
-    if not is_live(current) or current.is_leaving or runs_to_its_end(tx, current):
+def _move(tx: Transaction, task: Task, ids: IdSource, now: int) -> None:
+    """Take a task from a node that does not meet its constraints, as an update would. A sidecar moves its group."""
+    main = main_task_of(tx, tx.task(task.id) or task)
+    service = tx.service(main.service_id)
+    if service is None or not holds_slot(main) or runs_to_its_end(tx, main):
         return
-    if current.main is None and moves_start_first(tx, current):
-        tx.change(current, is_leaving=True)
-    elif not main_task_of(tx, current).is_leaving:
-        _reject(tx, current, UNMET_CONSTRAINTS, now)
+    if service.spec.mode is not ServiceMode.REPLICATED:
+        _reject(tx, main, UNMET_CONSTRAINTS, now)
+    elif main.id == task.id and moves_start_first(tx, main):
+        tx.change(main, is_leaving=True)
+    else:
+        replace_task(tx, service, main, ids, now)
 
 
 def _reject(tx: Transaction, task: Task, reason: str, now: int) -> None:

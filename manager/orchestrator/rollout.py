@@ -357,7 +357,7 @@ def _failed_task(check: _Check, version: int) -> Task | None:
     """Return a task of the update to `version` that did not start or has ended early, or such a sidecar."""
     monitor = _monitor(check.config)
     for task in check.tasks:
-        if is_excused(check.tx, check.service, task):
+        if task.is_leaving or is_excused(check.tx, check.service, task):
             continue
         is_own = task.spec_version == version
         if is_own and _has_ended_within(task, monitor):

@@ -68,7 +68,7 @@ def may_still_run(view: View, task: Task) -> bool:
 def must_give_up_node(view: View, task: Task) -> bool:
     """Return whether the task's node is down, drained or removed, and the task does not wait for it any longer.
 
-    A drain also ends the wait for a node that is down, but it never interrupts a job.
+    A drain never interrupts a job.
     """
     node = view.node(task.node_id)
     if not must_leave(node):

@@ -26,9 +26,11 @@ from manager.orchestrator.moves import ROOM_WAIT
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import IN_PROGRESS, config_of, finish, is_unfinished
 from manager.queries.clients import is_healthy, is_switching
+from manager.queries.nodes import is_silent
 from manager.queries.releases import active_release, is_past_watch
 from manager.queries.sidecars import is_sidecar, sidecars_of
 from manager.queries.tasks import is_live, is_wanted, replaces_tasks, replicas_of, want
+from manager.queries.waits import may_still_run
 from manager.routing.canary_checks import obstacle, shared_change
 from manager.routing.canary_status import (
     continue_rolling,
@@ -72,7 +74,9 @@ def advance_switch(tx: Transaction, service: Service, canaries: Sequence[Task], 
         side = "new" if status.share else "old"
         progress = in_progress(service, f"clients go to the {side} tasks", now)
         tx.change(service, canary=status, update_status=progress)
-    elif status.step_started_at and now >= watch_end(tx, service) and not _is_held(tx, service):
+        return
+    is_watched = status.step_started_at > 0 and now >= watch_end(tx, service) and not _is_held(tx, service)
+    if is_watched and _healthy_slots(tx, service, is_canary=True) >= needed:
         _retire_old_tasks(tx, service, now)
 
 
@@ -133,17 +137,30 @@ def _next_status(view: View, service: Service, stored: CanaryStatus, now: int) -
 
     While some are missing, the clients stay where they are, unless only the other version has a healthy task.
     """
-    healthy = [task for task in view.tasks_of_service(service.id) if is_healthy(view, task)]
-    new = len({task.slot for task in healthy if task.is_canary})
-    old = len({task.slot for task in healthy if not task.is_canary})
+    new = _healthy_slots(view, service, is_canary=True)
+    old = _healthy_slots(view, service, is_canary=False)
     if new >= replicas_of(service):
         return replace(stored, share=_ALL, step_started_at=stored.step_started_at or now)
+    if new and stored.share and _only_awaits_nodes(view, service):
+        return stored
     incomplete = replace(stored, step_started_at=0)
     if new and not old:
         return replace(incomplete, share=_ALL)
     if old and not new:
         return replace(incomplete, share=0)
     return incomplete
+
+
+def _healthy_slots(view: View, service: Service, is_canary: bool) -> int:
+    tasks = (task for task in view.tasks_of_service(service.id) if task.is_canary == is_canary)
+    return len({task.slot for task in tasks if is_healthy(view, task)})
+
+
+def _only_awaits_nodes(view: View, service: Service) -> bool:
+    """Return whether each replica has a new task that runs, if only on a silent node. The watch then goes on."""
+    running = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING)
+    slots = {task.slot for task in running if task.is_canary and is_wanted(task) and may_still_run(view, task)}
+    return len(slots) >= replicas_of(service) and any(map(is_silent, view.nodes()))
 
 
 def _is_held(view: View, service: Service) -> bool:

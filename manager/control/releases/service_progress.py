@@ -185,7 +185,7 @@ class ServiceJudge:
         is_update = self._member.action != Action.CREATE
         for task in self._view.tasks_of_service(self._service.id):
             is_own = self._is_new(task) and not is_dirty(self._view, task, self._service)
-            if not is_own or is_excused(self._view, self._service, task):
+            if not is_own or task.is_leaving or is_excused(self._view, self._service, task):
                 continue
             if is_renamed and (has_failed(task) or _follows_failure(task)):
                 return True

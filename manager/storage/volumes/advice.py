@@ -9,7 +9,7 @@ from core.model.volumes import STANDBY
 from core.settings.volumes import BackupState
 from core.words import pluralize
 from manager.queries.bindings import leaves_with_drain
-from manager.queries.nodes import hostname_of, name_of_node
+from manager.queries.nodes import hostname_of, is_silent, name_of_node
 from manager.state.store import View
 from manager.storage.volumes.homes import backup_state, is_missing, rejoined_home
 
@@ -60,8 +60,10 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
             f"volume {name} is on {hostname_of(rejoined[1])}, which has joined again with a new id. To continue with "
             f"its data, remove the old entry with `pyswarm node rm --force {volume.node_id}`"
         )
+    if obstacle == DOWN and is_silent(home):
+        return f"{is_there}, but may only have stalled"
     if obstacle == DOWN and home is not None:
-        since = home.meta.updated_at
+        since = home.status.down_since or home.meta.updated_at
         return (
             f"{is_there}{f' since {time_of(since)}' if since else ''}. Start {host}, or join it again if it has "
             f"left. If it is lost for good, {_recovery(view, volume, ' --node-is-off', since)}. If the volume is a "

@@ -85,7 +85,7 @@ _SETTINGS = (
         POSITIVE_DURATION,
         "",
         "NodeGracePeriod",
-        "Time for which a task that must not run twice waits for its node when that is down (maximum 5m, default 20s).",
+        "Time for which a node that is down keeps its tasks, as it may only have stalled (at most 5m; default 20s).",
     ),
     (
         "cert_expiry",

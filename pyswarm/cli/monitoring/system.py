@@ -87,6 +87,8 @@ def _settings(spec: api.ClusterSpec) -> Iterator[str]:
     yield f"  Snapshot Interval: {spec['Raft']['SnapshotInterval']}"
     yield " Dispatcher:"
     yield f"  Heartbeat Period: {_period(spec['Dispatcher']['HeartbeatPeriod'])}"
+    if "NodeGracePeriod" in spec:
+        yield f"  Node Grace Period: {format_duration(spec['NodeGracePeriod'])}"
     yield " CA Configuration:"
     yield f"  Expiry Duration: {_period(spec['CAConfig']['NodeCertExpiry'])}"
     yield f"  Force Rotate: {spec['CAConfig'].get('ForceRotate', 0)}"

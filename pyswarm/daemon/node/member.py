@@ -363,6 +363,12 @@ class Member:
 
             await Notifications(manager).run()
 
+        async def probe_relays() -> None:
+            await import_late("manager.dispatcher.relay_probes")
+            from manager.dispatcher.relay_probes import RelayProbes
+
+            await RelayProbes(manager.store, manager.replicator).run()
+
         async def run_on_targets(is_check: bool) -> None:
             await import_late("pyswarm.daemon.leader.backups")
             from pyswarm.daemon.leader.backups import BackupFolders, TargetRuns
@@ -373,6 +379,7 @@ class Member:
 
         return {
             "the sending of messages": send_messages,
+            "the probes of silent nodes": probe_relays,
             "the backups of the cluster": partial(run_on_targets, False),
             "the checks of backups": partial(run_on_targets, True),
         }

@@ -194,3 +194,23 @@ def test_drain_fails_no_request_of_a_start_first_service_with_one_replica(shop: 
 
     _old, new = engines.of("shop_web")
     assert (new.host != drained, new.stopped) == (True, None)
+
+
+def test_backend_keeps_its_database_while_their_daemon_is_silent_for_longer_than_the_grace_period(
+    shop: Shop, engines: EngineLog
+) -> None:
+    database = script(SERVE, volumes=["data:/www"], environment={"VERSION": "rows"}, expose=[80])
+    backend = site(cgi('if rows=$(wget -T 5 -qO- db); then echo; echo $rows; else echo "Status: 500"; echo; fi'))
+    other = shop.cluster.hosts[-1].name
+    home = shop.cluster.hosts[-2].name
+    for service in (database, backend):
+        service["deploy"] = {"placement": {"constraints": ["node.labels.shop==yes"]}}
+    shop.cluster.pyswarm("m1", "node", "update", "--label-add", "shop=yes", home)
+    shop.deploy({"db": database, "web": backend}, volumes={"data": {}})
+    shop.cluster.pyswarm("m1", "node", "update", "--label-add", "shop=yes", other)
+    with visitors(shop.cluster, "/"), shop.cluster.host(home).stalled():
+        time.sleep(STALL + 15)
+        explanation = shop.cluster.pyswarm("m1", "service", "explain", "shop_web", check=False)
+
+    assert f"as long as only the daemon of {home} is silent" in explanation
+    assert [container.stopped for container in (engines.of("shop_web")[0], *engines.of("shop_db"))] == [None, None]

@@ -21,7 +21,7 @@ from core.model import (
 from core.model.certificates import OWN
 from core.settings import kills
 from manager.queries.clients import is_shown_as_canary
-from manager.queries.tasks import is_wanted
+from manager.queries.tasks import is_wanted, satisfies
 from manager.routing.certificates.keeper import names_needed_by
 from manager.routing.certificates.pem import show_time
 from manager.state.store import Event, EventKind
@@ -260,6 +260,8 @@ class _Past:
                 return reason
         if node is not None and node.spec.availability is Availability.DRAIN:
             return "the node is drained"
+        if node is not None and task.spec == service.spec.task and not satisfies(node, task.spec):
+            return "the node no longer meets its constraints"
         if task.is_leaving:
             return "its replacement has taken over"
         if task.desired_state is TaskState.REMOVE and any(other.slot == task.slot for other in self._leaving.values()):

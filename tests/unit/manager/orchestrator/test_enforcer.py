@@ -43,8 +43,7 @@ def test_ENF_01_tasks_leave_a_node_that_loses_a_required_label(cluster: SmallClu
     cluster.run_agents()
     relabel(cluster, "node-0")
     moved = next(task for task in cluster.tasks(service.id) if task.node_id == "node-0")
-    assert moved.status.state is TaskState.REJECTED
-    assert "constraints" in moved.status.err
+    assert moved.desired_state is TaskState.SHUTDOWN
     assert [task.node_id for task in cluster.live(service.id)] == ["node-1", "node-1"]
 
 
@@ -76,7 +75,8 @@ def test_ENF_02_new_constraints_apply_to_a_running_task_when_its_node_changes(cl
     cluster.update(service.id, spec(2, placement=SSD))
     assert [task.id for task in cluster.tasks(service.id)] == before
     relabel(cluster, "node-0")
-    assert [task.status.state for task in cluster.tasks(service.id) if task.node_id == "node-0"] == [TaskState.REJECTED]
+    (moved,) = (task for task in cluster.tasks(service.id) if task.node_id == "node-0")
+    assert moved.desired_state is TaskState.SHUTDOWN
 
 
 GPUS = [GenericResource("gpu", "UUID1"), GenericResource("gpu", "UUID2")]

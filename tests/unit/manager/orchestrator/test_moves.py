@@ -6,6 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Availability, NodeSpec, Placement, TaskState, UpdateOrder
+from manager.hazards.nodes import of_drain
 from manager.queries.clients import drain_timeout_of
 from tests.support.memory.releases import migration, server
 from tests.unit.manager.orchestrator.test_silent_nodes import STOP_FIRST, Stalling, always_served, deployed, web
@@ -14,11 +15,11 @@ DRAINED = NodeSpec(availability=Availability.DRAIN)
 IN_ZONE = NodeSpec(labels={"zone": "a"})
 
 
-def in_zone(image: str) -> Stalling:
+def in_zone(image: str, **fields) -> Stalling:
     site = Stalling()
     for node in list(site.store.nodes()):
         site.change_node(node.id, spec=IN_ZONE)
-    spec = web(image)
+    spec = web(image, **fields)
     site.deploy(replace(spec, task=replace(spec.task, placement=Placement(constraints=("node.labels.zone==a",)))))
     site.seen.clear()
     return site
@@ -66,8 +67,12 @@ def test_task_stays_while_its_replacements_fail():
 def test_drain_stops_a_task_for_which_no_node_is_left():
     site = deployed(web())
     old = site.only("web")
-    for node in list(site.store.nodes()):
-        site.change_node(node.id, spec=DRAINED)
+    (other,) = {node.id for node in site.store.nodes()} - {old.node_id}
+    assert not list(of_drain(site.store, site.node(old.node_id)))
+    site.change_node(other, spec=DRAINED)
+    (hazard,) = of_drain(site.store, site.node(old.node_id))
+    assert hazard.message == "no other node can take the tasks of web, so they stop"
+    site.change_node(old.node_id, spec=DRAINED)
     site.run(7)
     assert site.task(old.id).status.state is TaskState.SHUTDOWN
 
@@ -85,12 +90,16 @@ def test_drain_waits_for_a_silent_node_that_could_take_the_task():
     assert always_served(site)
 
 
-def test_stop_first_task_stops_first():
-    site = deployed(server("worker", "w:1", update=STOP_FIRST))
-    old = site.only("worker")
-    site.change_node(old.node_id, spec=DRAINED)
-    (new,) = site.wanted("worker")
+@pytest.mark.parametrize("spec", [replace(DRAINED, labels=IN_ZONE.labels), NodeSpec()], ids=["drain", "label"])
+def test_stop_first_task_is_replaced_as_soon_as_it_has_stopped(spec: NodeSpec):
+    site = in_zone("web:1", update=STOP_FIRST, labels={"pyswarm.update.switch": "false"})
+    old = site.only("web")
+    site.change_node(old.node_id, spec=spec)
+    site.wait(8)
+    (new,) = site.wanted("web")
     assert site.task(new).desired_state is TaskState.READY
+    site.report(old.id, TaskState.SHUTDOWN)
+    assert site.task(new).desired_state is TaskState.RUNNING
 
 
 def test_migration_finishes_on_a_drained_node():

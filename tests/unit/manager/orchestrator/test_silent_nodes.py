@@ -21,7 +21,7 @@ from core.model import (
 from core.settings.releases import Cause, State
 from manager.control.validation.cluster import validate_cluster_spec
 from manager.diagnosis import of_service
-from manager.networks.uninformed import last_servers, may_need
+from manager.queries.last_servers import last_servers, may_need
 from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.small_cluster import SmallCluster
 from tests.unit.manager.control.releases.site import Site, app
@@ -134,7 +134,7 @@ def test_single_stop_first_task_waits_for_the_grace_period(setting: int | None, 
     site.run(seconds - 1)
     assert site.wanted("web") == [old.id]
     assert site.of_route() == site.of_port() == site.of_name("web") == ["web:1"]
-    assert "is not replaced for another 1s" in site.findings("web")
+    assert "waits for the node for another 1s" in site.findings("web")
     site.run(3)
     assert [task.id for task in site.running(site.named("web").id)] != [old.id]
     assert old.id not in site.wanted("web")
@@ -155,9 +155,12 @@ def test_new_leader_gives_a_silent_node_time_to_connect():
 def test_drain_ends_the_wait_for_a_silent_node():
     site = deployed(server("worker", "w:1", update=STOP_FIRST))
     old = site.only("worker")
+    site.run(10)
     site.stall(old.node_id)
     site.change_node(old.node_id, spec=NodeSpec(availability=Availability.DRAIN))
-    assert old.id not in site.wanted("worker")
+    (new,) = site.wanted("worker")
+    assert new != old.id
+    assert site.task(new).desired_state is TaskState.RUNNING
 
 
 @pytest.mark.parametrize("mode", [ServiceMode.GLOBAL, ServiceMode.REPLICATED], ids=["global", "without restarts"])
@@ -289,3 +292,29 @@ def test_stop_first_update_waits_until_a_silent_node_has_stopped_the_old_task():
     site.keeps_running.clear()
     site.run(3)
     assert ("worker", "w:2") in site.started
+
+
+def test_watch_of_a_switch_goes_on_while_some_new_tasks_are_on_a_silent_node():
+    site = deployed(web(replicas=2))
+    site.send(web("web:2", 2))
+    site.run(12)
+    node_id = site.task(site.wanted("web")[-1]).node_id
+    began = site.named("web").canary.step_started_at
+    site.stall(node_id)
+    site.wait(0.5)
+    site.resume(node_id)
+    assert site.named("web").canary.step_started_at == began > 0
+
+
+def test_task_that_a_stall_has_made_fail_does_not_count_against_its_release():
+    site = deployed(web(labels={"pyswarm.update.switch": "false"}))
+    site.send(web("slow:3", labels={"pyswarm.update.switch": "false"}))
+    site.run(1)
+    new = site.task(site.wanted("web")[-1])
+    site.stall(new.node_id)
+    site.run(10)
+    site.resume(new.node_id)
+    site.report(new.id, TaskState.REJECTED)
+    site.run(40)
+    assert release_of(site, 2).state == State.SUCCEEDED
+    assert not [item for item in of_service(site.store, site.named("web"), site.now) if item.is_problem]

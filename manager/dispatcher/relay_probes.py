@@ -1,0 +1,70 @@
+"""Asks the relays of silent nodes whether they run, which shows that only the node's daemon is silent."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
+from dataclasses import replace
+from functools import partial
+
+from core.errors import Unavailable
+from core.model import Node
+from core.ports import RELAY_PORT
+from core.transport import bulk
+from manager.queries.last_servers import may_extend_grace
+from manager.queries.nodes import is_silent
+from manager.state.replicator import Replicator
+from manager.state.store import Transaction, View
+
+PERIOD = 2.0
+"""Seconds between two rounds, and the timeout of a probe."""
+_MISSES = 3
+"""A relay no longer counts as responding after this many failed probes in a row."""
+
+
+async def relay_responds(addr: str, port: int = RELAY_PORT) -> bool:
+    """Return whether the relay closes a connection that ends too early. The kernel alone would only accept it."""
+    with suppress(OSError):
+        async with asyncio.timeout(PERIOD):
+            reader, writer = await asyncio.open_connection(addr, port)
+            with closing(writer):
+                writer.write(bulk.PREFIX[:1])
+                writer.write_eof()
+                return await reader.read(1) == b""
+    return False
+
+
+class RelayProbes:
+    """Maintains `NodeStatus.relay_responds` for the nodes whose grace period depends on it. Run it on the leader."""
+
+    def __init__(
+        self, store: View, replicator: Replicator, probe: Callable[[str], Awaitable[bool]] = relay_responds
+    ) -> None:
+        self._store = store
+        self._replicator = replicator
+        self._probe = probe
+        self._misses: Counter[str] = Counter()
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(PERIOD)
+            await self.probe_all()
+
+    async def probe_all(self) -> None:
+        nodes = [node for node in self._store.nodes() if may_extend_grace(self._store, node)]
+        self._misses = Counter({node.id: self._misses[node.id] for node in nodes})
+        await asyncio.gather(*map(self._check, nodes))
+
+    async def _check(self, node: Node) -> None:
+        responds = await self._probe(node.status.addr)
+        self._misses[node.id] = 0 if responds else self._misses[node.id] + 1
+        is_certain = responds or self._misses[node.id] >= _MISSES
+        if is_certain and responds != node.status.relay_responds:
+            with suppress(Unavailable):  # the next round tries again
+                await self._replicator.update(partial(_record, node_id=node.id, responds=responds))
+
+
+def _record(tx: Transaction, node_id: str, responds: bool) -> None:
+    node = tx.node(node_id)
+    if node is not None and is_silent(node):
+        tx.change(node, status=replace(node.status, relay_responds=responds))

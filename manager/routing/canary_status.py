@@ -126,9 +126,9 @@ def stop_canaries(tx: Transaction, service: Service) -> None:
 
 
 def _take_slot(tx: Transaction, canary: Task) -> None:
-    """Turn a canary into an ordinary task, and stop the old tasks of its slot."""
+    """Turn a canary into an ordinary task, and stop the old tasks of its slot. In a move, the slot has two canaries."""
     for task in list(tx.tasks_of_slot(canary.service_id, canary.slot)):
-        if not task.is_canary:
+        if not task.is_canary and task.spec != canary.spec:
             want(tx, task, TaskState.SHUTDOWN)
     tx.change(canary, is_canary=False)
 

@@ -6,7 +6,7 @@ from itertools import islice
 from core.model import Node, Task, TaskState
 from manager.queries.pressure import shortages_of
 from manager.scheduler.filters import filters_for, objection_of
-from manager.scheduler.node_info import Claim, NodeInfo
+from manager.scheduler.node_info import Claim, Group, NodeInfo
 from manager.scheduler.pool import Pool
 from manager.scheduler.requirements import ANYTHING, Requirements, RequirementsCache
 
@@ -28,7 +28,7 @@ class Nodes:
         self._latest: Pool | None = None
         self._last_claim: Claim | None = None
         """Tasks with equal claims share one object if they are placed one after another. This saves memory."""
-        self._copies: dict[str, dict[NodeInfo, int]] = {}
+        self._copies: dict[Group, dict[NodeInfo, int]] = {}
         self._changed: set[str] = set()
         self.suspects: set[NodeInfo] = set()
         self.under_pressure: set[NodeInfo] = set()
@@ -40,9 +40,9 @@ class Nodes:
     def get(self, node_id: str) -> NodeInfo | None:
         return self._nodes.get(node_id)
 
-    def copies(self, service_id: str) -> Mapping[NodeInfo, int]:
-        """Count the service's tasks on each node."""
-        return self._copies.get(service_id, _NOWHERE)
+    def copies(self, group: Group) -> Mapping[NodeInfo, int]:
+        """Count the group's tasks on each node."""
+        return self._copies.get(group, _NOWHERE)
 
     def pool(self, requirements: Requirements) -> Pool:
         latest = self._latest
@@ -58,7 +58,7 @@ class Nodes:
         return pool
 
     def lightest(
-        self, requirements: Requirements, service_id: str, wanted: int, skip: Container[NodeInfo]
+        self, requirements: Requirements, group: Group, wanted: int, skip: Container[NodeInfo]
     ) -> list[NodeInfo]:
         """Return the nodes that should get the first `wanted` tasks.
 
@@ -68,7 +68,7 @@ class Nodes:
         limit = len(self._nodes) // SEARCHED_SHARE
         if requirements in self._pools or wanted > limit:
             return []
-        filters, copies = filters_for(requirements), self.copies(service_id)
+        filters, copies = filters_for(requirements), self.copies(group)
         suitable = (
             node
             for node in islice(self.pool(ANYTHING).by_load(), limit)
@@ -101,7 +101,7 @@ class Nodes:
             return
         for claim in info.claims.values():
             if claim.counts:
-                self._count(info, claim.service_id, -1)
+                self._count(info, claim.group, -1)
         for pool in self._pools.values():
             pool.remove(info)
         self.suspects.discard(info)
@@ -128,22 +128,26 @@ class Nodes:
         if claim is None:
             self.place(task, info, self._cache.of(task))
             return
-        counts = task.desired_state < TaskState.SHUTDOWN
-        if claim.counts is not counts:
-            info.claims[task.id] = claim._replace(counts=counts)
-            self._change_load(info, task.service_id, 1 if counts else -1)
-            if claim.requirements.max_replicas:
-                self._resources_freed(info)
+        changed = claim._replace(counts=task.desired_state < TaskState.SHUTDOWN, is_canary=task.is_canary)
+        if (changed.counts, changed.is_canary) == (claim.counts, claim.is_canary):
+            return
+        info.claims[task.id] = changed
+        if claim.counts:
+            self._change_load(info, claim.group, -1)
+        if changed.counts:
+            self._change_load(info, changed.group, 1)
+        if claim.requirements.max_replicas:
+            self._resources_freed(info)
 
     def place(self, task: Task, info: NodeInfo, requirements: Requirements) -> None:
         """Reserve the task's resources on the node. The node must not have a claim of this task yet."""
         counts = task.desired_state < TaskState.SHUTDOWN
-        claim = Claim(task.service_id, requirements, task.generic, counts)
+        claim = Claim(task.service_id, requirements, task.generic, counts, task.is_canary)
         if self._last_claim is None or claim != self._last_claim:
             self._last_claim = claim
         info.hold(task.id, self._last_claim)
         if counts:
-            self._change_load(info, task.service_id, 1)
+            self._change_load(info, claim.group, 1)
 
     def forget(self, task: Task) -> None:
         """Release the resources of a deleted task."""
@@ -154,12 +158,12 @@ class Nodes:
     def _release(self, info: NodeInfo, task_id: str) -> None:
         claim = info.release(task_id)
         if claim.counts:
-            self._change_load(info, claim.service_id, -1)
+            self._change_load(info, claim.group, -1)
         self._resources_freed(info)
 
-    def _change_load(self, info: NodeInfo, service_id: str, change: int) -> None:
+    def _change_load(self, info: NodeInfo, group: Group, change: int) -> None:
         info.load += change
-        self._count(info, service_id, change)
+        self._count(info, group, change)
         for pool in self._pools.values():
             pool.reload(info)
 
@@ -169,15 +173,15 @@ class Nodes:
             pool.resources_freed(info)
         self._changed.add(info.id)
 
-    def _count(self, info: NodeInfo, service_id: str, change: int) -> None:
-        copies = self._copies.setdefault(service_id, {})
+    def _count(self, info: NodeInfo, group: Group, change: int) -> None:
+        copies = self._copies.setdefault(group, {})
         count = copies.get(info, 0) + change
         if count:
             copies[info] = count
             return
         copies.pop(info, None)
         if not copies:
-            del self._copies[service_id]
+            del self._copies[group]
 
     def _refresh_pools(self, info: NodeInfo) -> None:
         for pool in self._pools.values():

@@ -10,7 +10,7 @@ from manager.scheduler.nodes import Changes
 from manager.scheduler.requirements import Requirements, RequirementsCache
 from manager.scheduler.spread import labels_of
 
-BatchKey = tuple[str, int, str, tuple[PortConfig, ...]]
+BatchKey = tuple[str, int, str, tuple[PortConfig, ...], bool]
 """The service's id, its spec version, the preset node's id and the ports.
 
 Only tasks of global services have a preset node. Tasks of one spec version can have different ports.
@@ -32,6 +32,7 @@ class Batch:
         "_reason",
         "_reason_time",
         "_unexplained",
+        "group",
         "key",
         "node_id",
         "preferences",
@@ -44,7 +45,8 @@ class Batch:
 
     def __init__(self, key: BatchKey, requirements: Requirements, preferences: Sequence[str]) -> None:
         self.key = key
-        self.service_id, self.spec_version, self.node_id, _ = key
+        self.service_id, self.spec_version, self.node_id, _, is_canary = key
+        self.group = self.service_id, is_canary
         self.requirements = requirements
         self.preferences = preferences
         self.waits_on: Requirements | str = self.node_id or requirements
@@ -230,7 +232,7 @@ class Queue:
 
 
 def key_of(task: Task) -> BatchKey:
-    return task.service_id, task.spec_version, task.node_id, task.ports
+    return task.service_id, task.spec_version, task.node_id, task.ports, task.is_canary
 
 
 def _preferences_of(task: Task) -> Sequence[str]:

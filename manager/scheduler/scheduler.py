@@ -307,7 +307,7 @@ class Scheduler:
         """Return a pool that contains the best nodes for `wanted` tasks, or else all suitable nodes."""
         if not batch.node_id:
             if not batch.preferences:
-                found = self._nodes.lightest(batch.requirements, batch.service_id, wanted, penalties)
+                found = self._nodes.lightest(batch.requirements, batch.group, wanted, penalties)
                 for info in found:
                     self._refresh(info, tx)
                 small = Pool(batch.requirements, (info for info in found if self._nodes.get(info.id) is info))
@@ -324,7 +324,7 @@ class Scheduler:
         self, batch: Batch, pool: Pool, penalties: Penalties, tx: Transaction, wanted: int
     ) -> Iterator[NodeInfo]:
         """Yield a node for each task, until no node in `pool` can take another task."""
-        copies = partial(self._nodes.copies, batch.service_id)
+        copies = partial(self._nodes.copies, batch.group)
 
         def can_take(info: NodeInfo) -> bool:
             self._refresh(info, tx)

@@ -48,6 +48,11 @@ def excess_of_errors(counts: RouteCounts, before: ReleaseWatch) -> str:
     return f"{message}, and {before.errors_before} of {before.requests_before} before"
 
 
+def is_disturbed(disturbed_at: int, now: int) -> bool:
+    """Return whether requests may still fail because a node was silent until `disturbed_at`, which is 0 for never."""
+    return disturbed_at > 0 and now < disturbed_at + _RECOVERY
+
+
 class ErrorWatch:
     """Counts a stack's requests while all its services serve the new version. A new leader begins again."""
 
@@ -75,7 +80,7 @@ class ErrorWatch:
             for service_id, total in totals.items():
                 increase += total - self._totals.get(service_id, total)
         self._totals = totals
-        if disturbed_at and now < disturbed_at + _RECOVERY:
+        if is_disturbed(disturbed_at, now):
             self._doubtful += increase
         else:
             self.counts += increase

@@ -7,7 +7,7 @@ from core.model import Release, ReleaseCause
 from core.model.traffic import RouteCounts, RoutingStatus
 from core.settings.releases import Cause, Progress, Revert
 from core.settings.service import settings_of
-from manager.control.releases.error_watch import ErrorWatch, with_counts_before
+from manager.control.releases.error_watch import ErrorWatch, is_disturbed, with_counts_before
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.progress import READY
 from manager.control.releases.service_progress import Verdict
@@ -46,16 +46,18 @@ class Watches:
         Requests count only while all servers have the new version, because old and new ones may not fit together.
         """
         assert release.watch is not None
-        if not _has_all_servers(release, verdicts) or not _judges_routes(view, release):
+        if any(map(is_silent, view.nodes())):
+            self.note_disturbance(now)
+        release_id, errors = self._errors.get(release.stack, ("", None))
+        # Tasks on a silent node do not count as ready. The watch goes on, but the errors of that time fail nothing.
+        is_interrupted = release_id == release.id and is_disturbed(self._disturbed_at, now)
+        if not (_has_all_servers(release, verdicts) or is_interrupted) or not _judges_routes(view, release):
             self.forget(release.stack)
             return None
-        release_id, errors = self._errors.get(release.stack, ("", None))
         if errors is None or release_id != release.id:
             duration = max((verdict.watch_time for verdict in verdicts.values()), default=0)
             errors = ErrorWatch(release.watch, duration, any(verdict.was_down for verdict in verdicts.values()), now)
             self._errors[release.stack] = release.id, errors
-        if any(map(is_silent, view.nodes())):
-            self.note_disturbance(now)
         errors.observe(self._totals(view, release), now, self._disturbed_at)
         if message := errors.excess(now):
             return _cause_of_errors(release, message)

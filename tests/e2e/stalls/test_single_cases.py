@@ -200,7 +200,7 @@ def test_backend_keeps_its_database_while_their_daemon_is_silent_for_longer_than
     shop: Shop, engines: EngineLog
 ) -> None:
     database = script(SERVE, volumes=["data:/www"], environment={"VERSION": "rows"}, expose=[80])
-    backend = site(cgi('if rows=$(wget -T 5 -qO- db); then echo; echo $rows; else echo "Status: 500"; echo; fi'))
+    backend = site(cgi('if rows=$(timeout 5 wget -qO- db); then echo; echo $rows; else echo "Status: 500"; echo; fi'))
     other = shop.cluster.hosts[-1].name
     home = shop.cluster.hosts[-2].name
     for service in (database, backend):

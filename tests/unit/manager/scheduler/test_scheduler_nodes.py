@@ -40,7 +40,7 @@ def test_SCH_23_resources_of_a_task_are_released_exactly_once():
         nodes.forget(task)
     assert (info.nano_cpus, info.memory_bytes, info.load) == before
     assert info.host_ports.is_free(Binding(Protocol.TCP, 80))
-    assert nodes.copies("a") == {}
+    assert nodes.copies(("a", False)) == {}
 
 
 def test_SCH_23_host_port_stays_with_the_first_of_two_tasks():
@@ -68,7 +68,7 @@ def test_removed_node_has_no_tasks_and_is_in_no_pool():
     nodes.drop("n")
     nodes.drop("n")
     nodes.forget(running("t", "a", "n"))
-    assert nodes.copies("a") == {}
+    assert nodes.copies(("a", False)) == {}
     assert not pool.admits(info)
     assert [node.id for node in pool.lightest(5, {}, 0, ())] == ["m"]
 
@@ -94,9 +94,9 @@ def test_pool_finds_nodes_by_the_number_of_tasks_of_a_service():
     nodes.observe(running("a1", "a", "n1"))
     nodes.observe(running("b1", "b", "n1"))
     nodes.observe(running("b2", "b", "n2"))
-    found = [[node.id for node in pool.lightest(5, nodes.copies("a"), level, ())] for level in (0, 1, 2)]
+    found = [[node.id for node in pool.lightest(5, nodes.copies(("a", False)), level, ())] for level in (0, 1, 2)]
     assert found == [["n3", "n2"], ["n0", "n1"], []]
-    assert [node.id for node in pool.lightest(5, nodes.copies("a"), 1, {nodes.get("n0")})] == ["n1"]
+    assert [node.id for node in pool.lightest(5, nodes.copies(("a", False)), 1, {nodes.get("n0")})] == ["n1"]
 
 
 def test_changed_node_affects_only_tasks_that_fit_on_it():

@@ -10,6 +10,7 @@ from core.errors import FailedPrecondition, ServiceRefused
 from core.model import (
     Availability,
     NodeState,
+    Placement,
     ResourceRequirements,
     Resources,
     Task,
@@ -28,6 +29,7 @@ from manager.queries.clients import drain_timeout_of
 from manager.server.recovery import with_first_node
 from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
+from tests.support.memory.small_cluster import spec
 from tests.support.memory.usage_reports import report_usage
 from tests.unit.manager.control.releases.site import Site, app
 
@@ -450,3 +452,14 @@ def test_crashes_after_the_watch_name_the_release_and_the_way_back(site: Site):
     assert finding.message.startswith("since release 2: ")
     assert finding.command == "pyswarm stack rollback shop"
     assert site.images()["web"] == "fails:40"
+
+
+def test_new_tasks_are_spread_whatever_the_nodes_of_the_old_ones():
+    site = Site()
+    site.put_node(replace(site.node("node-0"), id="node-2"))
+    site.deploy(web("web:1", 2))
+    for node_id in {task.node_id for task in site.live(site.named("web").id)}:
+        on_node = Placement(constraints=(f"node.id=={node_id}",))
+        site.create(spec(3, name=f"busy-{node_id}", placement=on_node))
+    site.deploy(web("web:2", 2))
+    assert len({task.node_id for task in site.live(site.named("web").id)}) == 2

@@ -2,7 +2,8 @@
 
 from manager.dispatcher.dispatcher import Dispatcher
 from manager.dispatcher.orphans import Orphans
+from manager.dispatcher.relay_probes import RelayProbes
 from manager.dispatcher.servicer import DispatcherServicer
 from manager.dispatcher.silences import Silences
 
-__all__ = ["Dispatcher", "DispatcherServicer", "Orphans", "Silences"]
+__all__ = ["Dispatcher", "DispatcherServicer", "Orphans", "RelayProbes", "Silences"]

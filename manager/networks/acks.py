@@ -111,7 +111,7 @@ class Acks:
 class AckTimer:
     """Releases each task that need not wait any longer."""
 
-    def __init__(self, term: Term, grace: int, limit: int = LIMIT) -> None:
+    def __init__(self, term: Term, grace: int, limit: int) -> None:
         self._clock = term.clock
         self._call_later = term.call_later
         self._on_release = term.release
@@ -157,6 +157,13 @@ class AckTimer:
         self._next_release.set()
         self._next_release = asyncio.Event()
         self._schedule()
+
+
+class StartTimer(AckTimer):
+    """Waits only for nodes with a session."""
+
+    def __init__(self, term: Term) -> None:
+        super().__init__(term, 0, LIMIT)
 
 
 class StopTimer(AckTimer):

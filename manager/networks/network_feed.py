@@ -13,7 +13,7 @@ from core.model import NetworkAck, NetworkError, Node, Service, Task
 from manager.allocator import tunnels
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.nodes import MAX_TEXT
-from manager.networks.acks import AckTimer, StopTimer
+from manager.networks.acks import StartTimer, StopTimer
 from manager.networks.key_rotation import KeyRotations
 from manager.networks.network_state import Effect, NetworkTable, NodeNetworks
 from manager.networks.uninformed import UninformedNodes
@@ -44,7 +44,7 @@ class NetworkFeed(Feed):
         self._audience: set[str] = set()
         """The ids of the nodes that receive the next broadcast if they are connected."""
         self._broadcast_timer: Timer | None = None
-        self._starting = AckTimer(term, 0)
+        self._starting = StartTimer(term)
         self._stopping = StopTimer(term)
         self._uninformed = UninformedNodes(term)
         self._rotations = KeyRotations(term.store, self._table, term.clock.now())

@@ -26,14 +26,15 @@ PURE_MODULES = {
     "manager/control/releases": "*",
     "manager/control/validation": "*",
     "manager/diagnosis": "*",
-    "manager/dispatcher": "assignments inbox info nodes reports",
+    "manager/dispatcher": "assignments inbox info nodes reports silences",
     "manager/hazards": "*",
     "manager/images": "cache catalog findings holders keeper manifests node_orders orders usage",
     "manager/networks": "ambiguous_names attachments change_log encryption_problems fixed_addresses ingress_state"
     " key_rotation network_entries network_log network_state overlaps port_errors proxied_ports",
     "manager/notifications": "*",
     "manager/orchestrator": "*",
-    "manager/queries": "bindings constraints encryption finding ingress_network lookup mounts nodes paths pressure"
+    "manager/queries": "bindings constraints encryption finding ingress_network last_servers lookup mounts nodes paths"
+    " pressure waits"
     " releases clients data handover team_fields team_references team_rules teams",
     "manager/routing": "canary canary_checks canary_status claims fallbacks feed image ports router_commands"
     " router_keeper router_state servers settings switch traffic",

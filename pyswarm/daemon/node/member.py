@@ -364,8 +364,7 @@ class Member:
             await Notifications(manager).run()
 
         async def probe_relays() -> None:
-            await import_late("manager.dispatcher.relay_probes")
-            from manager.dispatcher.relay_probes import RelayProbes
+            from manager.dispatcher import RelayProbes  # the manager has loaded it
 
             await RelayProbes(manager.store, manager.replicator).run()
 

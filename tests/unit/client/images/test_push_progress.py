@@ -73,7 +73,7 @@ def test_slow_upload_gives_lines(log: Log):
 def test_slow_copy_to_other_nodes_gives_lines(log: Log):
     shown = threading.Event()
     client = client_that_lacks()
-    client.post.side_effect = lambda path, body: shown.wait() if "Manifest" in body else {"Missing": []}
+    client.post.side_effect = lambda path, body, **options: shown.wait() if "Manifest" in body else {"Missing": []}
 
     def progress(lines: Sequence[Line]) -> None:
         log(lines)

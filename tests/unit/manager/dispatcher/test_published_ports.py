@@ -44,7 +44,7 @@ async def test_backend_is_released_after_all_nodes_acknowledge_the_new_routes() 
 
 
 async def test_backend_is_released_after_the_time_limit_if_a_node_does_not_acknowledge(monkeypatch) -> None:
-    monkeypatch.setattr(acks, "LIMIT", SECOND)
+    monkeypatch.setattr(acks, "STOP_LIMIT", SECOND)
     async with leading() as leader:
         await leader.put(make_service(ports=WEB), make_task("a", "n1", TaskState.RUNNING, ports=WEB))
         async with leader.agent("n1") as one:

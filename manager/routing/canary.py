@@ -134,7 +134,8 @@ class CanarySupervisor:
             start_canaries(tx, service, _free_slots(tx, service, canaries)[:missing], self._ids, now)
         if tx.mark >= limit:
             self._timers.set(service.id, now)
-        if not status.step_started_at and 0 < needed <= running and not _has_earlier_canaries(tx, service, now):
+        is_due = not status.step_started_at and 0 < needed <= running
+        if is_due and not _has_earlier_canaries(tx, service, now) and not _is_scaling_down(tx, service):
             status = _started(status, settings.steps[status.step], now)
         message = _message(service, status, settings, now)
         if _store(tx, service, status, message, seen.stored_at, now):
@@ -207,6 +208,11 @@ def _has_earlier_canaries(view: View, service: Service, now: int) -> bool:
     """Return whether routers may still report requests of stopped canaries, which would count against the new ones."""
     stopped = (task for task in view.tasks_of_service(service.id) if task.is_canary and not is_wanted(task))
     return any(is_running(view, task) or now < task.meta.updated_at + REPORT_DELAY for task in stopped)
+
+
+def _is_scaling_down(view: View, service: Service) -> bool:
+    """Return whether slots are about to be removed, perhaps with their canaries."""
+    return sum(any(map(is_wanted, tasks)) for tasks in view.slots(service.id).values()) > replicas_of(service)
 
 
 def _with_counts(status: CanaryStatus, new: RouteCounts, old: RouteCounts) -> CanaryStatus:

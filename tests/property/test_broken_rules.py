@@ -18,6 +18,7 @@ from manager.dispatcher.assignments import NodeSecretsAndConfigs
 from manager.dispatcher.reports import record_statuses
 from manager.orchestrator import (
     global_services,
+    moves,
     ordered,
     reaper,
     rebalance,
@@ -72,7 +73,7 @@ def duplicate_tasks(patch: pytest.MonkeyPatch) -> None:
         tx.create(successor(service, task, ids, now))
 
     patch.setattr(restart, "replace_task", replace_task)
-    patch.setattr(replicated, "replace_task", replace_task)
+    patch.setattr(moves, "replace_task", replace_task)
 
 
 def tasks_on_lost_nodes(patch: pytest.MonkeyPatch) -> None:
@@ -272,11 +273,11 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
         (reported_state_from_managers, 31, "a manager set the state"),
         (early_task_deletion, 1, "was deleted while it was"),
         (tasks_of_removed_services, 13, "has no service"),
-        (unlimited_history, 14, "task objects"),
+        (unlimited_history, 3, "task objects"),
         (leaked_ports, 8, "is NEW: port"),
         (shared_ports, 358, "two services publish the same port"),
-        (no_updates, 43, "was not updated"),
-        (ignored_parallelism, 4, "slots of .* are updated at a time"),
+        (no_updates, 6, "was not updated"),
+        (ignored_parallelism, 6, "slots of .* are updated at a time"),
         (early_update_completion, 6, "COMPLETED, but .* has another spec"),
         (early_rollback_completion, 35, "is rolled back, but .* does not run"),
         (no_update_completion, 47, "has not ended"),
@@ -285,11 +286,11 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
         (ignored_rebalance_limit, 50, "are moved at a time"),
         (ignored_job_concurrency, 2, "are in progress; the limit is"),
         (no_job_tasks, 2, "completed slots"),
-        (no_secrets_sent, 1, "starts, but its node lacks"),
+        (no_secrets_sent, 9, "starts, but its node lacks"),
         (secrets_not_removed, 33, "has the secrets and configs"),
         (old_versions_kept, 20, "old version"),
-        (used_versions_deleted, 36, "was deleted although"),
-        (used_secrets_removed, 1, "refers to deleted secrets or configs"),
+        (used_versions_deleted, 48, "was deleted although"),
+        (used_secrets_removed, 48, "refers to deleted secrets or configs"),
         (ignored_dependencies, 15, "started too early"),
         (diverging_follower, 0, "the managers' .* differ"),
     ],
@@ -365,17 +366,17 @@ def upward_updates(patch: pytest.MonkeyPatch) -> None:
 VOLUME_RULES = [
     (overlapping_writers, 5, "two writers: .* runs on"),
     (no_wait_on_the_node, 5, "two writers: .* runs on"),
-    (pinned_tasks_fail_over, 2, "two writers: .* on node-"),
+    (pinned_tasks_fail_over, 7, "two writers: .* on node-"),
     (pinned_tasks_fail_over, 0, "starts on an empty volume"),
     (ignored_homes, 0, "was assigned without a claim"),
     (data_left_in_silence, 1, "starts on an empty volume"),
     (missing_volumes_created, 0, "starts on an empty volume"),
     (old_homes_kept, 0, "two homes"),
-    (no_final_copy, 17, "without the rows"),
+    (no_final_copy, 5, "without the rows"),
     (expiring_data, 0, "rows were deleted without a command, or will expire"),
-    (endless_transfers, 0, "has not ended|is moving to|is being restored"),
+    (endless_transfers, 1, "has not ended|is moving to|is being restored"),
     (ignored_start_order, 4, "started before the slot before it ran"),
-    (upward_updates, 1, "was updated before slot"),
+    (upward_updates, 19, "was updated before slot"),
 ]
 
 

@@ -12,6 +12,7 @@ MAX_NODES = 7
 MIN_NODES = 3
 LONGEST_STALL = 600
 """Seconds."""
+_STALLS = (*range(1, 27), 60, 200, LONGEST_STALL)
 
 T = TypeVar("T")
 
@@ -21,7 +22,6 @@ class Failures:
 
     ACTS = (
         "cut",
-        "stall",
         "power_off",
         "break_engine",
         "kill_container",
@@ -39,13 +39,9 @@ class Failures:
         self._rng = world.rng
 
     def cut(self, agent: SimAgent | None = None) -> None:
+        """Stall a node's daemon or cut its connection. Its containers run on."""
         if agent := agent or self._pick(self._agents()):
-            self._world.cut(agent, self._rng.randrange(1, 30))
-
-    def stall(self) -> None:
-        """Stop a daemon for 1 s to 10 minutes, most often briefly. Its containers run on."""
-        if agent := self._pick([agent for agent in self._agents() if agent.connected]):
-            self._world.cut(agent, round(LONGEST_STALL ** self._rng.random()))
+            self._world.cut(agent, self._rng.choice(_STALLS))
 
     def power_off(self, agent: SimAgent | None = None) -> None:
         if agent := agent or self._pick(self._agents()):

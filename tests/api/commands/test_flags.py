@@ -48,6 +48,7 @@ ONLY_PYSWARM = {
     "--log-limit",
     "--backup",
     "--backup-check",
+    "--node-grace-period",
     "--share-data",
 }
 """Flags that only pyswarm or newer versions of Docker's command have."""

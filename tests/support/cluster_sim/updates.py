@@ -9,6 +9,7 @@ from dataclasses import replace
 from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateOrder, UpdateState
 from core.settings.canary import valid_canary
 from manager.orchestrator.ordered import is_ordered, waits_for_slot
+from manager.queries.tasks import satisfies
 from manager.state.store import Event, EventKind, Slot, Store, slot_of
 from tests.support.cluster_sim.volume_rules import is_stopped_for_volume
 
@@ -120,10 +121,17 @@ def _replaced(store: Store, made: Task, changes: dict[str, Event]) -> list[Task]
             continue
         was_there = max(before.desired_state, before.status.state) <= TaskState.RUNNING
         lived = was_there and task.status.state <= TaskState.SHUTDOWN
-        if lived and not task.is_leaving and (not task.node_id or is_good(store.node(task.node_id))):
+        if lived and not task.is_leaving and (not task.node_id or _may_stay(store.node(task.node_id), made)):
             found.append(before)
     newer = any(task.spec_version < made.spec_version and _differs(task, made) for task in found)
     return found if newer else []
+
+
+def _may_stay(node: Node | None, made: Task) -> bool:
+    """Return false also if a change of the node has just enforced the constraints, which no parallelism limits."""
+    if not is_good(node):
+        return False
+    return satisfies(node, made.spec) or node.meta.updated_at != made.meta.created_at
 
 
 def _waits_for_node(task: Task) -> bool:

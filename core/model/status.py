@@ -31,7 +31,7 @@ class ReportCode(StrEnum):
 
 
 class Shortage(StrEnum):
-    """What a node has almost run out of. Nodes send these values, so they never change."""
+    """A resource that a node has almost used up. Nodes send these values, so they never change."""
 
     DISK = "disk"
     INODES = "inodes"

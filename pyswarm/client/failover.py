@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Effect(Enum):
-    """What a request does, and so whether it may be sent again if its response is lost."""
+    """The effect of a request. It decides whether the request may be sent again after a lost response."""
 
     READ = auto()
     GUARDED_CHANGE = auto()

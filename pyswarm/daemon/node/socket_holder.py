@@ -27,7 +27,8 @@ def main(control_path: str, descriptor: int) -> None:
         control.bind(control_path)
         control.listen()
         control.settimeout(_CHECK_SECONDS)
-        print(READY, end="", flush=True)
+        with suppress(BrokenPipeError):  # the daemon has ended meanwhile, and the next one needs the socket
+            os.write(1, READY.encode())
         os.closerange(1, 3)
         while os.path.exists(listener.getsockname()):
             with suppress(OSError), control.accept()[0] as daemon:

@@ -1,8 +1,11 @@
 """Sockets that outlive the daemon, with real holder processes, and the mounts that get them."""
 
+import asyncio
 import os
 import shutil
 import signal
+import socket
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -10,6 +13,7 @@ import psutil
 import pytest
 
 from core.model import BindOptions, ContainerSpec, Mount, MountType, Task, TaskSpec
+from pyswarm.daemon.node import socket_holder
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from tests.support.waiting import eventually
 from worker.executor.sockets import Kind, SocketMounts
@@ -30,6 +34,11 @@ def holder(sockets: SocketHolders) -> int:
     return next((each.pid for each in found if str(sockets.folder) in " ".join(each.info["cmdline"] or ())), 0)
 
 
+def holder_responds(folder: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as client:
+        return client.connect_ex(str(folder / "pyswarm.holder")) == 0 and bool(client.recv(32))
+
+
 def task_with(*mounts: Mount) -> Task:
     return Task(id="1", spec=TaskSpec(container=ContainerSpec(mounts=mounts)))
 
@@ -39,12 +48,24 @@ async def test_killed_holder_is_restarted_and_the_next_daemon_adopts_the_socket(
     first = holder(sockets)
     os.kill(first, signal.SIGKILL)
     await eventually("a new holder", lambda: holder(sockets) not in (0, first))
-    await eventually("the new holder listens", lambda: len(psutil.Process(holder(sockets)).net_connections("unix")) > 1)
+    await eventually("the new holder listens", lambda: holder_responds(sockets.folder))
     await sockets.close()
     following = SocketHolders(sockets.folder)
     await following.adopt()
     await following.close()
     assert following.is_open(path)
+
+
+async def test_holder_outlives_a_daemon_that_ends_during_its_start(sockets):
+    read_end, write_end = os.pipe()
+    os.close(read_end)
+    with socket.create_server(str(sockets.folder / "a.sock"), family=socket.AF_UNIX) as listener:
+        command = [sys.executable, socket_holder.__file__, sockets.folder / "pyswarm.holder", str(listener.fileno())]
+        process = await asyncio.create_subprocess_exec(*command, stdout=write_end, pass_fds=[listener.fileno()])
+    os.close(write_end)
+    await eventually("the holder listens", lambda: holder_responds(sockets.folder))
+    process.kill()
+    await process.wait()
 
 
 async def test_deleted_socket_is_created_again(sockets):

@@ -78,9 +78,7 @@ def host_of(peer: str) -> str:
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
-def register(
-    tx: Transaction, node_id: str, description: NodeDescription, addr: str, machine_id: str = "", now: int = 0
-) -> None:
+def register(tx: Transaction, node_id: str, description: NodeDescription, addr: str, machine_id: str, now: int) -> None:
     """Store the node's description and address. The node is down if its engine does not work.
 
     Raises NotFound if the node was removed.

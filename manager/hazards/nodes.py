@@ -12,9 +12,10 @@ from manager.hazards.services import unmet_constraints
 from manager.images.usage import last_copies_on
 from manager.queries.bindings import moves_on_drain, policy_of, users_of
 from manager.queries.data import unbound_data
-from manager.queries.nodes import hostname_of
+from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
-from manager.queries.tasks import is_live, may_have
+from manager.queries.tasks import example_task, holds_slot, is_live
+from manager.scheduler.verdicts import objections_on
 from manager.state.store import View
 from manager.storage.paths import advice
 from manager.storage.volumes.problems import homed_on
@@ -53,15 +54,28 @@ def of_drain(view: View, node: Node) -> Iterator[Hazard]:
     yield from (Hazard(HazardCode.STOPPED, text) for text in advice.of_drain(view, node))
     yield from _unbound_volumes(view, node)
     yield from _without_other_node(view, node)
+    yield from _running_twice(view, node)
 
 
 def _without_other_node(view: View, node: Node) -> Iterator[Hazard]:
-    """Yield a hazard about the services that can run only on this node. Those with data have their own."""
+    """Yield a hazard about the services that no other node has room for. Those with data have their own."""
     services = {service.spec.name: service for service, task in _tasks_on(view, node) if _only_moves(view, task)}
-    others = [other for other in view.nodes() if other.id != node.id]
-    names = [name for name, item in services.items() if not any(may_have(view, other, item) for other in others)]
+    names = [name for name, service in services.items() if not _fits_elsewhere(view, service, node)]
     if names:
         yield Hazard(HazardCode.STOPPED, f"no other node can take the tasks of {_listed(names)}, so they stop")
+
+
+def _fits_elsewhere(view: View, service: Service, node: Node) -> bool:
+    task = example_task(service)
+    return any(not objections_on(view, task, other) for other in view.nodes() if other.id != node.id)
+
+
+def _running_twice(view: View, node: Node) -> Iterator[Hazard]:
+    """Yield a hazard about the tasks that wait for a silent node, because a drain ends this wait."""
+    tasks = _tasks_on(view, node) if is_silent(node) else ()
+    if names := {service.spec.name for service, task in tasks if holds_slot(task) and _only_moves(view, task)}:
+        message = f"{hostname_of(node)} is down, and cannot stop its tasks: unless it is off, these then run twice"
+        yield Hazard(HazardCode.SECOND_WRITER, f"{message}: {_listed(list(names))}")
 
 
 def _only_moves(view: View, task: Task) -> bool:

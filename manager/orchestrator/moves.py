@@ -10,6 +10,7 @@ from core.clock import SECOND
 from core.ids import IdSource
 from core.levels import LEVEL_0_5
 from core.model import Availability, Node, Service, ServiceMode, Silence, Task, TaskState
+from core.timing import LONGEST_NODE_WAIT
 from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled, replace_task
 from manager.orchestrator.update_status import starts_first
@@ -180,7 +181,8 @@ class Mover:
             return
         self._fit_since.pop(task_id, None)
         _add_replacement(tx, service, task, self._ids, now)
-        if not could_stay and self._must_stop(tx, service, task, now):
+        must_stop = self._starts_too_late(tx, task, now) if could_stay else self._must_stop(tx, service, task, now)
+        if must_stop:
             want(tx, task, TaskState.SHUTDOWN)
             self._forget(task)
 
@@ -195,6 +197,16 @@ class Mover:
                 want(tx, other, TaskState.REMOVE)
         tx.change(task, is_leaving=False)
         self._forget(task)
+
+    def _starts_too_late(self, view: View, task: Task, now: int) -> bool:
+        """Return whether the replacement of a task that is not ready is old enough to take the slot for good."""
+        serving = [other for other in neighbours(view, task) if holds_slot(other) and _serves(view, other)]
+        if not serving:
+            return False
+        due = serving[0].meta.created_at + LONGEST_NODE_WAIT
+        if now < due:
+            self._timers.set(task.id, due)
+        return now >= due
 
     def _must_stop(self, view: View, service: Service, task: Task, now: int) -> bool:
         node = view.node(task.node_id)

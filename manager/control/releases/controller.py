@@ -52,7 +52,7 @@ class ReleaseSupervisor:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             if isinstance(event.old, Node) and is_silent(event.old):
-                self._watches.note_disturbance(now)
+                self._watches.note_silence(tx, event.old, now)
             for stack in self._stacks_of(tx, event):
                 time = now if isinstance(event.object, Release) else self._earliest.get(stack, now)
                 self._due[stack] = min(time, self._due.get(stack, time))

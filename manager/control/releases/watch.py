@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from core.model import Release, ReleaseCause
+from core.model import Node, Release, ReleaseCause, Silence
 from core.model.traffic import RouteCounts, RoutingStatus
 from core.settings.releases import Cause, Progress, Revert
 from core.settings.service import settings_of
@@ -11,7 +11,7 @@ from manager.control.releases.error_watch import ErrorWatch, is_disturbed, with_
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.progress import READY
 from manager.control.releases.service_progress import Verdict
-from manager.queries.nodes import is_silent
+from manager.queries.nodes import end_of_silence, is_silent
 from manager.queries.releases import changed_services, is_first, services_of
 from manager.routing.canary import Traffic
 from manager.state.store import Transaction, View
@@ -27,8 +27,15 @@ class Watches:
         self._disturbed_at = 0
 
     def note_disturbance(self, now: int) -> None:
-        """Record that a node has been silent until now, or may have been."""
-        self._disturbed_at = now
+        """Record that a node may have been cut off until now."""
+        self._disturbed_at = max(self._disturbed_at, now)
+
+    def note_silence(self, view: View, node: Node, now: int) -> None:
+        """Record that the node has been silent until now.
+
+        An extended grace period excuses no errors: it has no limit, and the node's containers and network work then.
+        """
+        self.note_disturbance(min(now, end_of_silence(view, node, Silence.SHORT)))
 
     def forget(self, stack: str) -> None:
         self._errors.pop(stack, None)
@@ -46,11 +53,12 @@ class Watches:
         Requests count only while all servers have the new version, because old and new ones may not fit together.
         """
         assert release.watch is not None
-        if any(map(is_silent, view.nodes())):
-            self.note_disturbance(now)
+        silent = list(filter(is_silent, view.nodes()))
+        for node in silent:
+            self.note_silence(view, node, now)
         release_id, errors = self._errors.get(release.stack, ("", None))
-        # Tasks on a silent node do not count as ready. The watch goes on, but the errors of that time fail nothing.
-        is_interrupted = release_id == release.id and is_disturbed(self._disturbed_at, now)
+        # Tasks on a silent node do not count as ready, but the watch goes on.
+        is_interrupted = release_id == release.id and (bool(silent) or is_disturbed(self._disturbed_at, now))
         if not (_has_all_servers(release, verdicts) or is_interrupted) or not _judges_routes(view, release):
             self.forget(release.stack)
             return None

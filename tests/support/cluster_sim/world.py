@@ -107,7 +107,7 @@ class World:
         self.agents[made.id].connect()
 
     def register(self, agent: SimAgent) -> None:
-        self.cluster.write(lambda tx: register(tx, agent.id, agent.description, "192.0.2.1", now=self.now))
+        self.cluster.write(lambda tx: register(tx, agent.id, agent.description, "192.0.2.1", "", self.now))
         self.sessions[agent.id] = agent
 
     def disconnect(self, agent: SimAgent) -> None:

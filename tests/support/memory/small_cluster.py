@@ -161,7 +161,7 @@ class SmallCluster:
 
     def reconnect(self, node_id: str) -> None:
         node = self.node(node_id)
-        self.write(lambda tx: register(tx, node_id, node.description, node.status.addr, now=self.now))
+        self.write(lambda tx: register(tx, node_id, node.description, node.status.addr, "", self.now))
         self.settle()
 
     def create(self, spec: ServiceSpec) -> Service:

@@ -136,11 +136,11 @@ def stall(cluster: Watched, engine_error: str = "") -> None:
     description = cluster.node("a").description
     if engine_error:
         broken = replace(description, engine_error=engine_error)
-        cluster.write(lambda tx: register(tx, "a", broken, "192.0.2.1", now=cluster.now))
+        cluster.write(lambda tx: register(tx, "a", broken, "192.0.2.1", "", cluster.now))
     else:
         cluster.write(lambda tx: set_state(tx, "a", NodeState.DOWN, "", lambda _: True, cluster.now))
     cluster.wait(5)
-    cluster.write(lambda tx: register(tx, "a", description, "192.0.2.1", now=cluster.now))
+    cluster.write(lambda tx: register(tx, "a", description, "192.0.2.1", "", cluster.now))
 
 
 def test_node_that_is_often_silent_gives_a_message_also_with_a_new_leader_until_it_is_steady(cluster):

@@ -170,11 +170,11 @@ def test_invalid_subnet_of_a_host_is_refused() -> None:
 
 def test_node_cannot_register_if_it_is_not_in_the_cluster(tx: Transaction) -> None:
     with pytest.raises(NotFound):
-        register(tx, "n9", NodeDescription(), "10.0.0.1")
+        register(tx, "n9", NodeDescription(), "10.0.0.1", "", 1)
 
 
 def test_recovered_node_is_not_set_to_down(tx: Transaction) -> None:
-    register(tx, "n1", NodeDescription(), "10.0.0.1")
+    register(tx, "n1", NodeDescription(), "10.0.0.1", "", 1)
     set_state(tx, "n1", NodeState.DOWN, "heartbeat failure", lambda node_id: False, 1)
     node = tx.node("n1")
     assert node is not None

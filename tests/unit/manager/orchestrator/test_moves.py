@@ -77,6 +77,13 @@ def test_drain_stops_a_task_for_which_no_node_is_left():
     assert site.task(old.id).status.state is TaskState.SHUTDOWN
 
 
+def test_drain_warns_if_the_other_nodes_are_full():
+    spec = web(replicas=2)
+    site = deployed(replace(spec, task=replace(spec.task, placement=Placement(max_replicas=1))))
+    (hazard,) = of_drain(site.store, site.node(site.task(site.wanted("web")[0]).node_id))
+    assert hazard.message == "no other node can take the tasks of web, so they stop"
+
+
 def test_drain_waits_for_a_silent_node_that_could_take_the_task():
     site = deployed(web())
     old = site.only("web")

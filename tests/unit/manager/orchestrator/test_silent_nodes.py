@@ -11,6 +11,8 @@ from core.model import (
     Availability,
     ClusterSpec,
     NodeSpec,
+    NodeVolumes,
+    Placement,
     RestartCondition,
     RestartPolicy,
     ServiceMode,
@@ -19,11 +21,15 @@ from core.model import (
     UpdateConfig,
 )
 from core.settings.releases import Cause, State
+from core.settings.volumes import HOMES
 from manager.control.validation.cluster import validate_cluster_spec
 from manager.diagnosis import of_service
+from manager.hazards.nodes import of_drain
 from manager.queries.last_servers import last_servers, may_need
+from manager.queries.nodes import is_silent
 from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.small_cluster import SmallCluster
+from tests.support.memory.volume_cluster import mount, using
 from tests.unit.manager.control.releases.site import Site, app
 
 STOP_FIRST = UpdateConfig()
@@ -157,6 +163,8 @@ def test_drain_ends_the_wait_for_a_silent_node():
     old = site.only("worker")
     site.run(10)
     site.stall(old.node_id)
+    (hazard,) = of_drain(site.store, site.node(old.node_id))
+    assert hazard.message.endswith("unless it is off, these then run twice: worker")
     site.change_node(old.node_id, spec=NodeSpec(availability=Availability.DRAIN))
     (new,) = site.wanted("worker")
     assert new != old.id
@@ -239,6 +247,25 @@ def test_bad_release_does_not_pass_because_of_a_silence():
     assert release_of(site, 2).cause.code == Cause.ERRORS
 
 
+def test_bad_release_is_reverted_during_an_extended_grace_period():
+    site = deployed(web())
+    site.send(web("web:2"))
+    site.run(2)
+    (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
+    database = using(mount(placement="pin"))
+    database = replace(database, task=replace(database.task, placement=Placement(constraints=(f"node.id=={other}",))))
+    description = replace(site.node(other).description, volume_features=(HOMES,))
+    site.change_node(other, description=description, volumes=NodeVolumes())
+    site.create(database)
+    site.run(2)
+    site.stall(other)
+    site.change_node(other, status=replace(site.node(other).status, relay_responds=True))
+    for _ in range(40):
+        site.request("web", 20, errors=20)
+    assert is_silent(site.node(other))
+    assert release_of(site, 2).cause.code == Cause.ERRORS
+
+
 def test_new_task_waits_only_for_the_last_servers_that_it_may_need():
     database = app("db", "db:1", update=STOP_FIRST, labels={"pyswarm.update.switch": "false"})
     site = deployed(database, web(replicas=2))
@@ -276,6 +303,21 @@ def test_task_that_was_still_starting_stays_too():
     site.resume(site.task(before[-1]).node_id)
     site.run(15)
     assert site.wanted("web") == before
+
+
+def test_task_that_never_gets_ready_after_a_stall_gives_way_to_its_replacement():
+    site = deployed(web("slow:5"))
+    site.update(site.named("web").id, replace(site.named("web").spec, replicas=2))
+    site.run(2)
+    stuck = site.task(site.wanted("web")[-1])
+    site.stall(stuck.node_id)
+    site.run(10)
+    site.reconnect(stuck.node_id)
+    site.run(280)
+    assert stuck.id in site.wanted("web")
+    site.run(20)
+    assert stuck.id not in site.wanted("web")
+    assert len(site.of_route()) == 2
 
 
 def test_stop_first_update_waits_until_a_silent_node_has_stopped_the_old_task():

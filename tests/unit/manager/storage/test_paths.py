@@ -116,7 +116,7 @@ class Hosts(SmallCluster):
     def power_on(self, name: str) -> None:
         description = self.node(name).description
         assert description is not None
-        self.write(lambda tx: register(tx, name, description, ""))
+        self.write(lambda tx: register(tx, name, description, "", "", self.now))
         self.settle()
 
     def drain(self, name: str) -> None:

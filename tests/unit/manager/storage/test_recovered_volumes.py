@@ -42,7 +42,8 @@ class Lost(VolumeCluster):
     def connect(self, node_id: str, hostname: str) -> None:
         if self.store.node(node_id) is None:
             self.put_node(replace(make_node(node_id), description=None))
-        self.write(lambda tx: register(tx, node_id, replace(self._description, hostname=hostname), "192.0.2.1"))
+        description = replace(self._description, hostname=hostname)
+        self.write(lambda tx: register(tx, node_id, description, "192.0.2.1", "", self.now))
         self.change_node(node_id, volumes=NodeVolumes())
         self.wait(5)
 

@@ -4,13 +4,11 @@ import http.client
 import json
 import math
 import os
-import shlex
 import socket
-import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import suppress
 from io import BufferedReader, BytesIO
-from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, NamedTuple, TypeVar, overload
+from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, TypeVar, overload
 from urllib.parse import quote, urlencode
 
 from core.docker.log_frames import END_MARKS_HEADER
@@ -19,8 +17,10 @@ from core.levels import FIRST, LEVEL_HEADER
 from pyswarm.client.errors import ApiError, CannotConnect, ConnectionLost
 from pyswarm.client.failover import Effect, Failover
 from pyswarm.client.retry import RESTART_TIMEOUT, is_temporary
+from pyswarm.client.socket_advice import how_to_join_group, how_to_start
 from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
 from pyswarm.client.time_limit import SILENCE, TimeLimit
+from pyswarm.client.two_way import Duplex, RawStream
 from pyswarm.client.unix_http import ResponseCut, UnixConnection, responds
 from pyswarm.common import api
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
@@ -46,15 +46,6 @@ class ApiPath(str, Generic[T_co]):
     """A path of the API with the shape of its response, such as `ApiPath[api.Router]("/pyswarm/router")`."""
 
     __slots__ = ()
-
-
-class RawStream(NamedTuple):
-    """A socket to write to, and a file that reads from it."""
-
-    writer: socket.socket
-    reader: BufferedReader
-    has_end_marks: bool = False
-    """Whether the response has END_MARKS_HEADER. Daemons up to 0.4.0 do not send it."""
 
 
 class Client:
@@ -238,7 +229,7 @@ class Client:
             while chunk := self._do(lambda: response.read1(_CHUNK)):
                 yield chunk
 
-    def open_duplex(self, path: str, query: Mapping[str, object]) -> "Duplex":
+    def open_duplex(self, path: str, query: Mapping[str, object]) -> Duplex:
         """Start a POST request. The caller then sends the body and receives the response at the same time."""
         self._check_engine()
         connection = self._connect()
@@ -390,12 +381,12 @@ class Client:
         except (FileNotFoundError, ConnectionRefusedError):
             raise CannotConnect(
                 f"Cannot connect to the pyswarm daemon at {self.host}. Is the pyswarm daemon running?\n"
-                f"{_how_to_start(self.socket_path)}"
+                f"{how_to_start(self.socket_path)}"
             ) from None
         except PermissionError:
             raise FailedPrecondition(
                 f"permission denied on {self.host}: run this as root, or as a member of the socket's group"
-                f"{_how_to_join_group(self.socket_path)}"
+                f"{how_to_join_group(self.socket_path)}"
             ) from None
         except OSError as error:
             raise FailedPrecondition(f"cannot use host {self.host!r}: {error.strerror or error}") from None
@@ -446,65 +437,6 @@ def files_path(noun: str) -> ApiPath[list[api.Secret]]:
 def running_tasks_path(target: str) -> ApiPath[list[api.TaskName]]:
     """Return the path that lists the running tasks of a service, or the one task that `target` names."""
     return ApiPath(path_to("/pyswarm/port-forward", target))
-
-
-def _how_to_start(socket_path: str) -> str:
-    remote = "To use another machine, add `-H ssh://USER@HOST`, or see `pyswarm context` and `pyswarm login`."
-    if sys.platform != "linux":
-        return f"The daemon runs only on Linux. {remote}"
-    if socket_path == DEFAULT_SOCKET:
-        return (
-            "To start it, run `systemctl start pyswarm` as root, or `pyswarm daemon` if there is no systemd unit.\n"
-            f"{remote}"
-        )
-    return (
-        f"To start it there, run `pyswarm daemon --socket {shlex.quote(socket_path)}` as root. Without --host and "
-        f"{HOST_VARIABLE}, `pyswarm` connects to {DEFAULT_SOCKET}."
-    )
-
-
-def _how_to_join_group(socket_path: str) -> str:
-    import grp
-    import pwd
-
-    with suppress(OSError, KeyError):
-        if group := os.stat(socket_path).st_gid:
-            command = shlex.join(("usermod", "-aG", grp.getgrgid(group).gr_name, pwd.getpwuid(os.getuid()).pw_name))
-            return (
-                f"\nMembers have root's rights on all nodes. To become one, run `{command}` as root, and log in again."
-            )
-    return ""
-
-
-class Duplex:
-    """A request and its response, which carry data in both directions at the same time. Both are chunked.
-
-    One thread may send while another receives. All methods raise OSError or HTTPException if the connection breaks.
-    """
-
-    def __init__(self, sock: socket.socket, response: http.client.HTTPResponse) -> None:
-        self._sock = sock
-        self._response = response
-
-    def send(self, data: bytes) -> None:
-        self._sock.sendall(b"%x\r\n%b\r\n" % (len(data), data))
-
-    def end(self) -> None:
-        """Tell the other side that no more data follows."""
-        self._sock.sendall(b"0\r\n\r\n")
-
-    def receive(self, size: int) -> bytes:
-        """Return at most `size` bytes; none at the end of the response."""
-        return self._response.read1(size)
-
-    def abort(self) -> None:
-        """Break the connection. Calls in other threads end with an error."""
-        with suppress(OSError):
-            self._sock.shutdown(socket.SHUT_RDWR)
-
-    def close(self) -> None:
-        self._response.close()
-        self._sock.close()
 
 
 def _encoded(body: object, headers: Headers) -> tuple[str | None, dict[str, str]]:

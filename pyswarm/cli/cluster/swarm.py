@@ -13,11 +13,9 @@ from click.core import ParameterSource
 
 from core.errors import PyswarmError
 from core.executors import executor_of
-from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
+from core.levels import LEVEL_0_3
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
-from core.settings import releases
-from core.settings.volumes import Policy
 from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,
@@ -26,20 +24,17 @@ from pyswarm.cli.cluster.options import (
     listen_option,
     package_option,
 )
+from pyswarm.cli.cluster.settings import setting_options, with_settings
 from pyswarm.cli.cluster.unlock import print_unlock_key
 from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
 from pyswarm.cli.output.printing import print_once, print_text, print_warnings
-from pyswarm.cli.parsing.commands import F, FlagValue, Group, command
+from pyswarm.cli.parsing.commands import FlagValue, Group, command
 from pyswarm.cli.parsing.host import require_linux, require_one_node
 from pyswarm.cli.parsing.options import (
     BOOLEAN,
     COUNT,
-    NUMBER,
-    PERIOD,
     POSITIVE_COUNT,
-    POSITIVE_DURATION,
-    SIZE,
     Choice,
     Parsed,
 )
@@ -51,7 +46,7 @@ from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
 from pyswarm.client.older_fields import has_docker_swarm
 from pyswarm.common import api
-from pyswarm.common.json_objects import omit_zero, put_at
+from pyswarm.common.json_objects import omit_zero
 
 STDIN = "-"
 _PROGRESS_INTERVAL = 2.0
@@ -72,118 +67,10 @@ swarm = Group(
     help="Manage the cluster.",
 )
 
-_SETTINGS = (
-    (
-        "dispatcher_heartbeat",
-        PERIOD,
-        "Dispatcher",
-        "HeartbeatPeriod",
-        "Time between node heartbeats (default 1s).",
-    ),
-    (
-        "node_grace_period",
-        POSITIVE_DURATION,
-        "",
-        "NodeGracePeriod",
-        "Time for which a node that is down keeps its tasks, as it may only have stalled (at most 5m; default 20s).",
-    ),
-    (
-        "cert_expiry",
-        PERIOD,
-        "CAConfig",
-        "NodeCertExpiry",
-        "Validity of node certificates (minimum 1h, default 2160h).",
-    ),
-    (
-        "task_history_limit",
-        NUMBER,
-        "Orchestration",
-        "TaskHistoryRetentionLimit",
-        "Number of tasks to keep for each slot (default 5).",
-    ),
-    ("snapshot_interval", POSITIVE_COUNT, "Raft", "SnapshotInterval", "Number of log entries between Raft snapshots."),
-    ("max_snapshots", COUNT, "Raft", "KeepOldSnapshots", "Number of older Raft snapshots to keep (default 0)."),
-    (
-        "volume_placement",
-        Choice([*map(str, Policy)]),
-        "",
-        "VolumePlacement",
-        "What a task does if the node of its volume cannot run it, unless the volume has its own setting: see "
-        "`pyswarm volume update --help` (default pin).",
-    ),
-    (
-        "image_cache",
-        Choice(["on", "off"]),
-        "",
-        "ImageCache",
-        "Whether the cluster pulls each image from its registry once, and keeps it for all nodes (default off).",
-    ),
-    (
-        "release_policy",
-        Choice([releases.SAFE, releases.SWARM]),
-        "",
-        "ReleasePolicy",
-        "The defaults of `pyswarm stack deploy`. With safe, new tasks get requests only when they are ready, and the "
-        "cluster undoes a failed release; swarm has Docker's defaults (default safe; swarm in upgraded clusters).",
-    ),
-    (
-        "release_history",
-        COUNT,
-        "",
-        "ReleaseHistory",
-        "Number of each stack's successful releases whose specs, images and secrets are kept for "
-        "`pyswarm stack rollback` (at most 20; default 5; 0 in upgraded clusters).",
-    ),
-    (
-        "log_limit",
-        SIZE,
-        "",
-        "LogLimit",
-        "Size to which each new task's log is limited, unless its service or its engine sets max-size or another "
-        "driver; 0 for no limit (default 50m; none in upgraded clusters).",
-    ),
-    (
-        "backup",
-        Parsed("plan", str),
-        "",
-        "Backup",
-        "Where and when the cluster backs itself up, like 'offsite every=1h keep=24h,7d,4w', or off (default off).",
-    ),
-    (
-        "backup_check",
-        POSITIVE_DURATION,
-        "",
-        "BackupCheck",
-        "Time between two checks of each backup target, which read an eighth of its data; 0 for none (default 168h).",
-    ),
-)
-"""The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
-
 
 def _parse_pools(text: str) -> list[str]:
     """Return the comma-separated address ranges in `text`. Raises InvalidArgument."""
     return [str(parse_range(pool)) for pool in comma_separated(text)]
-
-
-def _setting_options(function: F) -> F:
-    for name, kind, _, _, text in reversed(_SETTINGS):
-        function = click.option(f"--{name.replace('_', '-')}", type=kind, help=text)(function)
-    return function
-
-
-def _with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagValue]) -> api.ClusterSpec:
-    """Write the settings that are not None into `spec`, and return it."""
-    if (given["release_policy"] == releases.SAFE or given["release_history"]) and client.feature_level() < LEVEL_0_4:
-        raise click.ClickException("the daemon has no releases: update pyswarm, and restart the daemon")
-    for name in ("log_limit", "backup", "backup_check"):
-        if given[name] is not None:
-            client.require_level(LEVEL_0_4, f"--{name.replace('_', '-')}")
-    if given["node_grace_period"] is not None:
-        client.require_level(LEVEL_0_5, "--node-grace-period")
-    for name, _, section, field, _ in _SETTINGS:
-        if given[name] is not None:
-            put_at(spec, [section, field] if section else [field], given[name])
-    return spec
 
 
 @command("init", "Initialize a cluster: this node becomes its first manager.")
@@ -234,7 +121,7 @@ def _with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagV
     "option encrypted=false. Traffic from clients and to the outside is not covered. Nodes need WireGuard, and "
     "UDP port 7948.",
 )
-@_setting_options
+@setting_options
 @click.pass_context
 def init(
     ctx: click.Context,
@@ -281,7 +168,7 @@ def init(
             "Availability": availability,
             "ForceNewCluster": force_new_cluster,
             "AutoLockManagers": autolock,
-            "Spec": _with_settings(client, {"Labels": {}, **omit_zero(EncryptNetworks=encrypt_networks)}, settings),
+            "Spec": with_settings(client, {"Labels": {}, **omit_zero(EncryptNetworks=encrypt_networks)}, settings),
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
@@ -419,7 +306,7 @@ def leave(client: Client, force: bool) -> None:
     type=BOOLEAN,
     help="Require the unlock key after a manager's restart (true or false).",
 )
-@_setting_options
+@setting_options
 @click.pass_context
 def update(ctx: click.Context, /, autolock: bool | None, **settings: FlagValue) -> None:
     if autolock is None and all(value is None for value in settings.values()):
@@ -427,7 +314,7 @@ def update(ctx: click.Context, /, autolock: bool | None, **settings: FlagValue) 
         return
     client: Client = ctx.obj
     current = client.get("/swarm")
-    spec = _with_settings(client, current["Spec"], settings)
+    spec = with_settings(client, current["Spec"], settings)
     encryption = spec.setdefault("EncryptionConfig", {})
     was_locked = encryption.get("AutoLockManagers", False)
     if autolock is not None:

@@ -4,7 +4,8 @@ import click
 
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.task.terminal import exchange
-from pyswarm.client.connection import Client, RawStream
+from pyswarm.client.connection import Client
+from pyswarm.client.two_way import RawStream
 
 
 @command(

@@ -17,7 +17,8 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed
-from pyswarm.client.connection import Client, Duplex, running_tasks_path
+from pyswarm.client.connection import Client, running_tasks_path
+from pyswarm.client.two_way import Duplex
 
 _CHUNK = 65536
 _BACKLOG = 128

@@ -13,7 +13,8 @@ from io import BufferedReader
 from core.docker.log_frames import END_OF_OUTPUT, STDERR, STDOUT, FrameParser
 from core.errors import PyswarmError, Unavailable
 from pyswarm.cli.task.standard_input import InputSender
-from pyswarm.client.connection import Client, RawStream
+from pyswarm.client.connection import Client
+from pyswarm.client.two_way import RawStream
 
 _CHUNK = 32 << 10
 

@@ -8,7 +8,7 @@ from typing import get_args, get_origin, get_type_hints, is_typeddict
 import pytest
 
 from core.model import AcmeSettings, RouterSpec
-from pyswarm.cli.cluster import swarm
+from pyswarm.cli.cluster.settings import SETTINGS
 from pyswarm.cli.service.lists import LIST_FLAGS
 from pyswarm.client.inputs import mounts
 from pyswarm.common import api
@@ -28,7 +28,7 @@ required_key: api.Peer = {"NodeID": "a", **omit_zero(Addr="b")}
 """
 FLAG_PATHS = [
     *((specs.TaskSpec, flag.path) for flag in LIST_FLAGS),
-    *((cluster.ClusterSpec, tuple(filter(None, row[2:4]))) for row in swarm._SETTINGS),
+    *((cluster.ClusterSpec, tuple(filter(None, row[2:4]))) for row in SETTINGS),
     *((specs.Mount, tuple(name.split("."))) for name in mounts._NAMES.values()),
 ]
 """The fields that tables of flags name by their keys."""

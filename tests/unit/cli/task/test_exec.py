@@ -17,8 +17,8 @@ from core.docker.log_frames import END_OF_OUTPUT, STDIN, STDOUT, framed
 from pyswarm.cli.task import exec as execs
 from pyswarm.cli.task import standard_input
 from pyswarm.cli.task.terminal import exchange, on_terminal
-from pyswarm.client.connection import RawStream
 from pyswarm.client.errors import ApiError, OperationFailed
+from pyswarm.client.two_way import RawStream
 
 
 class Daemon:

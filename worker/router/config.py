@@ -29,8 +29,9 @@ _MAX_TRUSTED_HOPS = 3
 _SMALL_BODY = 32_000
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _GATEWAY = re.compile(r"([a-z0-9][a-z0-9.-]*):[0-9]+")
-_POOL = "pool-max-conn -1 pool-purge-delay 500ms"
+_POOL = "pool-max-conn -1 pool-purge-delay 100ms"
 """Closes idle connections before the tasks do, as gunicorn does after 2 s: a request at that moment would fail.
+Each purge closes only half of the surplus, so a connection can stay idle for eight times the delay.
 
 Without both options, version 2.6 opens a connection for each request to a server from `add server`.
 """

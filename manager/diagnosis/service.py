@@ -20,7 +20,14 @@ from manager.diagnosis.tasks import assigned
 from manager.images.findings import missing_copies
 from manager.networks import ambiguous_names
 from manager.orchestrator.start_conditions import has_completed
-from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
+from manager.orchestrator.update_status import (
+    HALTED,
+    REQUESTED_ROLLBACK,
+    ROLLING,
+    author_of_revert,
+    failure_of,
+    state_of,
+)
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Severity, about, subject_of, whole_seconds
 from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark
@@ -159,11 +166,18 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
         rollback = f"pyswarm service rollback {service.spec.name}"
         yield Finding(Code.UPDATE, Severity.WARNING, status.message, "to keep the old tasks", command=rollback)
     elif state in ROLLING:
-        yield Finding(Code.UPDATE, Severity.PROGRESS, status.message)
+        yield Finding(Code.UPDATE, Severity.PROGRESS, _progress(service, status))
     elif state in HALTED:
         yield _paused(view, service, status)
     elif state is UpdateState.ROLLBACK_COMPLETED:
         yield from _rolled_back(view, service.spec.name, status, now)
+
+
+def _progress(service: Service, status: UpdateStatus) -> str:
+    """Return the status's message. For a revert, replace the text that Docker's clients expect."""
+    if service.release is not None and service.changed_by == author_of_revert(service.release.number):
+        return status.message.replace(REQUESTED_ROLLBACK, f"release {service.release.number} is being reverted")
+    return status.message
 
 
 def _paused(view: View, service: Service, status: UpdateStatus) -> Finding:

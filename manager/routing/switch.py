@@ -135,15 +135,16 @@ def _keep_number(tx: Transaction, service: Service, canaries: Sequence[Task], id
 def _next_status(view: View, service: Service, stored: CanaryStatus, now: int) -> CanaryStatus:
     """Return the status that gives the clients to the new tasks once all are ready.
 
-    While some are missing, the clients stay where they are, unless only the other version has a healthy task.
+    While some are missing, the clients stay where they are, unless only the other version has a healthy task. A
+    silent node is no reason to switch back, because the new tasks of other services may need this version.
     """
     new = _healthy_slots(view, service, is_canary=True)
     old = _healthy_slots(view, service, is_canary=False)
     if new >= replicas_of(service):
         return replace(stored, share=_ALL, step_started_at=stored.step_started_at or now)
-    if new and stored.share and _only_awaits_nodes(view, service):
-        return stored
     incomplete = replace(stored, step_started_at=0)
+    if stored.share and _only_awaits_nodes(view, service):
+        return stored if new else incomplete
     if new and not old:
         return replace(incomplete, share=_ALL)
     if old and not new:
@@ -157,7 +158,7 @@ def _healthy_slots(view: View, service: Service, is_canary: bool) -> int:
 
 
 def _only_awaits_nodes(view: View, service: Service) -> bool:
-    """Return whether each replica has a new task that runs, if only on a silent node. The watch then goes on."""
+    """Return whether each replica has a new task that runs, if only on a silent node."""
     running = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING)
     slots = {task.slot for task in running if task.is_canary and is_wanted(task) and may_still_run(view, task)}
     return len(slots) >= replicas_of(service) and any(map(is_silent, view.nodes()))

@@ -254,7 +254,8 @@ class _Past:
         if task.node_id and node is None:
             return "the node was removed"
         if node is not None and node.status.state is NodeState.DOWN:
-            return "the node is down"
+            is_drained = node.spec.availability is Availability.DRAIN
+            return "the node is down and drained" if is_drained else "the node is down"
         for claim in task.volumes:
             if claim.name in self._volumes and (reason := stop_reason(self._volumes[claim.name])):
                 return reason
@@ -262,7 +263,7 @@ class _Past:
             return "the node is drained"
         if node is not None and task.spec == service.spec.task and not satisfies(node, task.spec):
             return "the node no longer meets its constraints"
-        if task.is_leaving:
+        if task.is_leaving and (task.spec == service.spec.task or not task.is_canary):
             return "its replacement has taken over"
         if task.desired_state is TaskState.REMOVE and any(other.slot == task.slot for other in self._leaving.values()):
             return "the task that it was to replace stays"

@@ -360,3 +360,26 @@ def test_task_that_a_stall_has_made_fail_does_not_count_against_its_release():
     site.run(40)
     assert release_of(site, 2).state == State.SUCCEEDED
     assert not [item for item in of_service(site.store, site.named("web"), site.now) if item.is_problem]
+
+
+def test_clients_stay_with_the_new_version_while_its_only_task_is_on_a_silent_node():
+    site = deployed(web())
+    site.send(web("slow:30"))
+    site.run(35)
+    site.stall(site.task(site.wanted("web")[-1]).node_id)
+    site.run(19)
+    assert site.of_route() == site.of_name("web") == ["slow:30"]
+    site.run(3)
+    assert site.of_route() == site.of_name("web") == ["web:1"], "the old version serves once the node is lost"
+    site.run(60)
+    assert release_of(site, 2).state == State.SUCCEEDED
+
+
+def test_findings_do_not_call_a_revert_manually_requested():
+    stop_first = {"update": STOP_FIRST, "labels": {"pyswarm.update.switch": "false"}}
+    site = deployed(web("slow:9", **stop_first))
+    site.send(web("web:2", **stop_first))
+    site.run(3)
+    site.report(site.only("web").id, TaskState.FAILED)
+    site.run(3)
+    assert "release 2 is being reverted" in site.findings("web")

@@ -2677,11 +2677,13 @@ class ContainerStatus(_message.Message):
     IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
     KILLED_AFTER_FIELD_NUMBER: _builtins.int
     HIDDEN_FILES_FIELD_NUMBER: _builtins.int
+    HAD_CLIENTS_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
     address: _builtins.str
     killed_after: _builtins.int
+    had_clients: _builtins.bool
     @_builtins.property
     def image_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2696,10 +2698,11 @@ class ContainerStatus(_message.Message):
         image_volumes: _abc.Iterable[_builtins.str] | None = ...,
         killed_after: _builtins.int = ...,
         hidden_files: _abc.Iterable[Global___HiddenFiles] | None = ...,
+        had_clients: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6207,10 +6210,14 @@ class ReleaseWatch(_message.Message):
     IS_OVER_FIELD_NUMBER: _builtins.int
     WITHDRAWN_FIELD_NUMBER: _builtins.int
     OLD_CLIENTS_FIELD_NUMBER: _builtins.int
+    PASSED_AT_FIELD_NUMBER: _builtins.int
+    REPEATED_AT_FIELD_NUMBER: _builtins.int
     requests_before: _builtins.int
     errors_before: _builtins.int
     has_counts: _builtins.bool
     is_over: _builtins.bool
+    passed_at: _builtins.int
+    repeated_at: _builtins.int
     @_builtins.property
     def withdrawn(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6224,10 +6231,12 @@ class ReleaseWatch(_message.Message):
         is_over: _builtins.bool = ...,
         withdrawn: _abc.Iterable[_builtins.str] | None = ...,
         old_clients: _abc.Iterable[_builtins.str] | None = ...,
+        passed_at: _builtins.int = ...,
+        repeated_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "has_counts", b"has_counts", "is_over", b"is_over", "old_clients", b"old_clients", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "has_counts", b"has_counts", "is_over", b"is_over", "old_clients", b"old_clients", "passed_at", b"passed_at", "repeated_at", b"repeated_at", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

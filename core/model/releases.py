@@ -115,11 +115,14 @@ class ReleaseWatch:
     errors_before: int = 0
     has_counts: bool = False
     is_over: bool = False
-    """Whether the new version has passed. From then on, nothing is reverted."""
+    """Whether the new version has passed. From then on, nothing is reverted, unless the watch is repeated."""
     withdrawn: tuple[str, ...] = ()
     """The ids of the services to be removed, once only `old_clients` reach them. The watch shows who misses them."""
     old_clients: tuple[str, ...] = ()
     """The ids of the tasks that the release replaces or removes."""
+    passed_at: int = 0
+    repeated_at: int = 0
+    """When a second watch began, because connection pools had stayed with the old tasks during the first."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -224,6 +224,8 @@ class ContainerStatus:
     killed_after: int = 0
     """The grace period (ns), if the container had not stopped by its end and was killed; else 0."""
     hidden_files: tuple[HiddenFiles, ...] = ()
+    had_clients: bool = False
+    """Whether clients still sent data on open connections when the task had to stop."""
 
 
 @dataclass(frozen=True, slots=True)

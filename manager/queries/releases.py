@@ -53,7 +53,7 @@ def active_release(view: View, stack: str) -> Release | None:
 
 
 def is_past_watch(release: Release) -> bool:
-    """Return whether the new version has passed its watch, so that the release can no longer fail."""
+    """Return whether the new version has passed its watch, so that the old tasks stop and nothing is reverted."""
     return release.watch is not None and release.watch.is_over
 
 

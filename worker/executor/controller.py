@@ -91,6 +91,7 @@ class ContainerController:
         self._shared_parts: Collection[str] = ()
         self._has_health_check = False
         self._killed_after = 0
+        self._had_clients = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
         if not is_final(task.status.state):
             shared.image_files.register(task, self._templates.task)
@@ -167,7 +168,10 @@ class ContainerController:
         container = await self._find()
         status = self._observed.container or self._task.status.container
         if container is not None and status is not None and not container.ended.done():
-            await open_requests.until_idle(status.pid)
+            await open_requests.until_idle(status.pid, self._note_request)
+
+    def _note_request(self) -> None:
+        self._had_clients = True
 
     async def shutdown(self) -> None:
         await self._wait_for_change()
@@ -447,5 +451,7 @@ class ContainerController:
 
     def _record_exit(self, container: Container, code: int) -> None:
         status = self._observed.container or ContainerStatus(container_id=container.id)
-        ended = dataclasses.replace(status, pid=0, exit_code=code, killed_after=self._killed_after)
+        ended = dataclasses.replace(
+            status, pid=0, exit_code=code, killed_after=self._killed_after, had_clients=self._had_clients
+        )
         self._observed = dataclasses.replace(self._observed, container=ended)

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 
 from core.errors import FailedPrecondition
 from core.linux import tcp_connections
@@ -28,13 +29,18 @@ def has_open_request(connection: Connection, waited: float) -> bool:
     return not is_reused and connection.since_sent < QUIET_TIME
 
 
-async def until_idle(pid: int) -> None:
-    """Return when no connection to the network of the process `pid` has an open request, or if none can be read."""
+async def until_idle(pid: int, on_request: Callable[[], None]) -> None:
+    """Return when no connection to the network of the process `pid` has an open request, or if none can be read.
+
+    Call `on_request` if a client has sent data in the last QUIET_TIME seconds.
+    """
     begin = time.monotonic()
     try:
         with await asyncio.to_thread(call_inside, pid, tcp_connections.open_socket) as sock:
             while True:
                 connections = await asyncio.to_thread(tcp_connections.incoming_connections, sock)
+                if any(item.has_received and item.since_received < QUIET_TIME for item in connections):
+                    on_request()
                 if not any(has_open_request(item, time.monotonic() - begin) for item in connections):
                     return
                 await asyncio.sleep(_PERIOD)

@@ -231,6 +231,8 @@ class ServiceJudge:
         if self._status.phase not in (Phase.RUNNING, Phase.COMPLETE):
             return True
         starts = [self._ready_at(task) for task in self._new_tasks if not is_dead(task)]
+        if starts and self._release.watch is not None and not self._is_revert:
+            starts.append(self._release.watch.repeated_at)
         if self._has_new_route_port():  # tasks that stay have not been checked on it, so the routers must try it
             starts.append(self._sent_at)
         return any(self._now < start + self._monitor for start in starts)

@@ -94,6 +94,8 @@ def _advance_running(
     tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], leader: Leader, now: int
 ) -> ReleaseCause | None:
     """Send the due services, or else watch the release, or else end it. Return the cause if it fails."""
+    if leader.watches is not None and leader.watches.repeat_for_pools(tx, release, verdicts, now):
+        return None
     mark = tx.mark
     refusal = _send_due(tx, release, verdicts, leader.ids, now)
     if refusal is not None or tx.mark > mark:
@@ -108,7 +110,7 @@ def _advance_running(
         return None
     cause = leader.watches.observe(tx, release, verdicts, now)
     if cause is None and leader.watches.has_passed(release, verdicts, now):
-        tx.change(release, watch=replace(release.watch, is_over=True))
+        tx.change(release, watch=replace(release.watch, is_over=True, passed_at=now))
     return cause
 
 

@@ -3,16 +3,16 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from core.model import Node, Release, ReleaseCause, Silence
+from core.model import Node, Release, ReleaseCause, Silence, Task
 from core.model.traffic import RouteCounts, RoutingStatus
-from core.settings.releases import Cause, Progress, Revert
+from core.settings.releases import Action, Cause, Progress, Revert
 from core.settings.service import settings_of
 from manager.control.releases.error_watch import ErrorWatch, is_disturbed, with_counts_before
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.progress import READY
 from manager.control.releases.service_progress import Verdict
 from manager.queries.nodes import end_of_silence, is_silent
-from manager.queries.releases import changed_services, is_first, services_of
+from manager.queries.releases import changed_services, has_mark, is_first, services_of
 from manager.routing.canary import Traffic
 from manager.state.store import Transaction, View
 
@@ -79,6 +79,26 @@ class Watches:
         _, errors = self._errors.get(release.stack, ("", None))
         return errors is None or now >= errors.ends_at
 
+    def repeat_for_pools(self, tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int) -> bool:
+        """Begin a second watch if the old tasks have stopped, and had kept clients until then. Return whether so.
+
+        A connection pool stays with an old task until its stop, so the first watch has not seen these requests.
+        """
+        watch = release.watch
+        if watch is None or not watch.is_over or watch.repeated_at or not _judges_routes(tx, release):
+            return False
+        if any(verdict.progress is Progress.RETIRING for verdict in verdicts.values()):
+            return False
+        changed = [tx.service_by_name(item.name) for item in changed_services(release) if item.action != Action.REMOVE]
+        if not all(has_mark(release, service) for service in changed):
+            return False  # a revert would undo what a user has done since the watch
+        tasks = (task for service in filter(None, changed) for task in tx.tasks_of_service(service.id))
+        if not any(_had_clients_after(task, watch.passed_at) for task in tasks):
+            return False
+        self.forget(release.stack)
+        tx.change(release, watch=replace(watch, is_over=False, repeated_at=now))
+        return True
+
     def _totals(self, view: View, release: Release) -> dict[str, RouteCounts]:
         found = {}
         for service in services_of(view, release.stack).values():
@@ -97,6 +117,11 @@ def withdraw_names(tx: Transaction, release: Release, verdicts: Mapping[str, Ver
     if _has_all_servers(release, verdicts) and _judges_routes(tx, release):
         watch = replace(release.watch, withdrawn=tuple(leaving), old_clients=outgoing_tasks(tx, release))
         tx.change(release, watch=watch)
+
+
+def _had_clients_after(task: Task, time: int) -> bool:
+    container = task.status.container
+    return container is not None and container.had_clients and task.meta.updated_at >= time
 
 
 def _cause_of_errors(release: Release, message: str) -> ReleaseCause:

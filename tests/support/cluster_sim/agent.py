@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 ENGINE_TIME_OUT = 15 * SECOND
 """A node without a working engine is down after this time (ns)."""
 STOP_TIME = 3 * SECOND
+_NODE_WITH_POOLS = "node-1"
+"""Clients keep sending requests to the tasks on this node until they stop."""
 
 
 @dataclass
@@ -322,7 +324,8 @@ class SimAgent:
         if reason:
             self._end(held, reason)
         else:
-            self._set_status(held, succeeded(held.status, step, self._observed(0), self._world.now))
+            had_clients = step.call is Call.SHUTDOWN and self.id == _NODE_WITH_POOLS
+            self._set_status(held, succeeded(held.status, step, self._observed(0, had_clients), self._world.now))
 
     def _failure(self, held: HeldTask, step: Step) -> str:
         image = held.task.spec.container.image
@@ -352,5 +355,5 @@ class SimAgent:
         held.step_number += 1
         self._world.after(self._world.rng.randrange(STOP_TIME), lambda: self._stop_container(held.task.id))
 
-    def _observed(self, exit_code: int) -> Observed:
-        return Observed(ContainerStatus("c" * 64, 1, exit_code, "172.17.0.2"))
+    def _observed(self, exit_code: int, had_clients: bool = False) -> Observed:
+        return Observed(ContainerStatus("c" * 64, 1, exit_code, "172.17.0.2", had_clients=had_clients))

@@ -8,19 +8,23 @@ from collections.abc import Collection
 from core.model import Availability, Node, Task, TaskState
 from core.settings.service import settings_of
 from manager.queries.bindings import stays_with_data
+from manager.queries.clients import has_active_version
 from manager.queries.nodes import is_silent
 from manager.queries.tasks import is_live, is_running
 from manager.state.store import View
 
 
 def last_servers(view: View, node_ids: Collection[str]) -> list[Task]:
-    """Return a task of each service that may accept connections, and runs only on these nodes."""
+    """Return a task of each service that may accept connections, and runs only on these nodes.
+
+    During a switch, only the version that has the clients counts.
+    """
     found: dict[str, Task] = {}
     for node_id in sorted(node_ids):
         for task in view.tasks_of_node(node_id):
-            if task.service_id not in found and _may_listen(task):
-                found[task.service_id] = task
-    return [task for task in found.values() if not _runs_elsewhere(view, task.service_id, node_ids)]
+            if _may_listen(task) and has_active_version(view.service(task.service_id), task):
+                found.setdefault(task.service_id, task)
+    return [task for task in found.values() if not _runs_elsewhere(view, task, node_ids)]
 
 
 def may_need(view: View, task: Task, server: Task) -> bool:
@@ -59,6 +63,6 @@ def _may_listen(task: Task) -> bool:
     return not reports_ports or (readiness is not None and bool(readiness.open_ports))
 
 
-def _runs_elsewhere(view: View, service_id: str, node_ids: Collection[str]) -> bool:
-    others = (task for task in view.tasks_of_service(service_id) if task.node_id not in node_ids)
-    return any(is_live(task) and is_running(view, task) for task in others)
+def _runs_elsewhere(view: View, server: Task, node_ids: Collection[str]) -> bool:
+    others = (task for task in view.tasks_of_service(server.service_id) if task.node_id not in node_ids)
+    return any(task.is_canary == server.is_canary and is_live(task) and is_running(view, task) for task in others)

@@ -57,6 +57,7 @@ class Verdict:
     """Whether the old tasks of a server have stopped before the new ones started."""
     has_switched: bool | None = None
     """Whether the new tasks have the clients; None unless old and new tasks run side by side for a switch."""
+    is_watched_again: bool = False
 
 
 def is_past_timeout(release: Release, now: int) -> bool:
@@ -80,6 +81,7 @@ class ServiceJudge:
         self._now = now
         self._sent_at = service.release.at
         self._is_revert = service.release.is_revert
+        self._repeated_at = release.watch.repeated_at if release.watch and not self._is_revert else 0
         self._is_first = is_first(release)
         self._status = status_of(view, service, now)
         self._config = config_of(view, service)
@@ -106,7 +108,9 @@ class ServiceJudge:
                 return replace(verdict, progress=Progress.FAILED, cause=self._cause_in(Cause.WRONG_PORT, item))
         if any(item.is_undecided or _is_error(item, Code.NO_SERVERS) for item in findings):
             return verdict
-        return replace(verdict, progress=Progress.WATCHING if self._is_watched() else Progress.DONE)
+        if not self._is_watched():
+            return replace(verdict, progress=Progress.DONE)
+        return replace(verdict, progress=Progress.WATCHING, is_watched_again=self._repeated_at > 0)
 
     def _while_updating(self) -> Verdict:
         last_progress = max([self._sent_at, *map(self._ready_at, self._new_tasks)])
@@ -231,8 +235,8 @@ class ServiceJudge:
         if self._status.phase not in (Phase.RUNNING, Phase.COMPLETE):
             return True
         starts = [self._ready_at(task) for task in self._new_tasks if not is_dead(task)]
-        if starts and self._release.watch is not None and not self._is_revert:
-            starts.append(self._release.watch.repeated_at)
+        if starts:
+            starts.append(self._repeated_at)
         if self._has_new_route_port():  # tasks that stay have not been checked on it, so the routers must try it
             starts.append(self._sent_at)
         return any(self._now < start + self._monitor for start in starts)

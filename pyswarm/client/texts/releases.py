@@ -58,6 +58,8 @@ def progress_of(item: api.ReleasedService) -> str:
     """Return how far a release has come with one of its services."""
     count = f"{item.get('Running', 0)} out of {item.get('Desired', 0)}"
     tasks = f"{count} tasks"
+    if item.get("SecondWatch"):
+        return "watching again, because open connections stayed with the old tasks until these stopped"
     if item.get("Switched"):
         return "clients have switched to the new tasks; the old ones stay during the watch"
     if "Switched" in item:

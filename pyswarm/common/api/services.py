@@ -223,6 +223,7 @@ class ReleaseProgress(TypedDict, total=False):
     Desired: int
     WaitsFor: list[str]
     Switched: bool
+    SecondWatch: bool
     Findings: list[Finding]
 
 

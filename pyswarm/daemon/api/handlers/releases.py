@@ -90,6 +90,7 @@ async def inspect(request: web.Request) -> web.Response:
     """Return a release with the `Progress` and the `Findings` of its services. `specs` adds their specs.
 
     While a service has old and new tasks for a switch, `Switched` says whether the new ones have the clients.
+    `SecondWatch` is set while the watch is repeated for connection pools.
     """
     cluster, stack, number = control(request), request.match_info["stack"], request.match_info["number"]
     view, _ = await cluster.read_state()
@@ -196,5 +197,7 @@ async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[F
     counts: api.ReleaseProgress = (
         {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}
     )
-    details: api.ReleaseProgress = omit_zero(WaitsFor=list(verdict.waits_for), **shown)
+    details: api.ReleaseProgress = omit_zero(
+        WaitsFor=list(verdict.waits_for), SecondWatch=verdict.is_watched_again, **shown
+    )
     return {"Progress": verdict.progress, **counts, **details, **omit_none(Switched=verdict.has_switched)}

@@ -383,3 +383,14 @@ def test_findings_do_not_call_a_revert_manually_requested():
     site.report(site.only("web").id, TaskState.FAILED)
     site.run(3)
     assert "release 2 is being reverted" in site.findings("web")
+
+
+def test_old_version_on_another_node_does_not_stand_in_for_the_last_new_task():
+    site = deployed(web())
+    old = site.only("web")
+    site.change_node(old.node_id, spec=NodeSpec(availability=Availability.PAUSE))
+    site.send(web("web:2"))
+    site.run(5)
+    new = site.task(site.wanted("web")[-1])
+    assert new in last_servers(site.store, {new.node_id})
+    assert "web" not in [task.service_name for task in last_servers(site.store, {old.node_id})]

@@ -3475,6 +3475,7 @@ class VolumeTransfer(_message.Message):
     RESTORED_ID_FIELD_NUMBER: _builtins.int
     PARTNER_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     ADDS_PARTNERS_FIELD_NUMBER: _builtins.int
+    IS_FORCED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     to_node: _builtins.str
     step: _builtins.int
@@ -3489,6 +3490,7 @@ class VolumeTransfer(_message.Message):
     data_at: _builtins.int
     restored_id: _builtins.str
     adds_partners: _builtins.bool
+    is_forced: _builtins.bool
     @_builtins.property
     def partner_snapshots(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -3509,10 +3511,11 @@ class VolumeTransfer(_message.Message):
         restored_id: _builtins.str = ...,
         partner_snapshots: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         adds_partners: _builtins.bool = ...,
+        is_forced: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds_partners", b"adds_partners", "attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "partner_snapshots", b"partner_snapshots", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds_partners", b"adds_partners", "attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "is_forced", b"is_forced", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "partner_snapshots", b"partner_snapshots", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -94,6 +94,8 @@ class VolumeTransfer:
     """The ids of the other snapshots of its pause, by their volumes' names. An id is empty if it was not found."""
     adds_partners: bool = False
     """Whether the other volumes of the snapshot's pause join this restore when the node reports them."""
+    is_forced: bool = False
+    """Whether a move may take a service below its quorum."""
 
     @property
     def is_active(self) -> bool:

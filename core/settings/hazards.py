@@ -23,6 +23,7 @@ class HazardCode(StrEnum):
     SETTINGS = "settings"
     BACKUP_KEYS = "backup-keys"
     MIGRATION = "migration"
+    QUORUM = "quorum"
 
 
 def on_foreign_volume(stack: str, volume: str) -> str:

@@ -6,7 +6,7 @@ from functools import cached_property
 
 from core.model import ServiceSpec, TaskSpec
 from core.model.routes import Route
-from core.settings import updates
+from core.settings import quorum, updates
 from core.settings.autoscale import Autoscale, kept_replicas, valid_autoscale
 from core.settings.canary import Canary, valid_canary
 from core.settings.cron import Cron, valid_cron
@@ -36,6 +36,12 @@ class ServiceSettings:
         """A failure is not cached, because an update of the machine can add a missing time zone."""
         self._cron = self._cron or valid_cron(self._labels)
         return self._cron
+
+    @cached_property
+    def quorum(self) -> int:
+        """The number of tasks that must stay healthy; 0 without the label."""
+        found = quorum.FAMILY.valid(self._labels)
+        return found.size if found else 0
 
     @cached_property
     def ready(self) -> Settings:

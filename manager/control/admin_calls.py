@@ -19,7 +19,7 @@ class AdminCalls:
     def update_cluster(self, version: int, spec: ClusterSpec, rotations: Rotations = NO_ROTATIONS) -> NoReturn:
         raise AdminsOnly
 
-    def update_node(self, node_id: str, version: int, spec: NodeSpec) -> NoReturn:
+    def update_node(self, node_id: str, version: int, spec: NodeSpec, force: bool = False) -> NoReturn:
         raise AdminsOnly
 
     def remove_node(self, ref: str, force: bool) -> NoReturn:

@@ -93,10 +93,11 @@ class LeaderApi(Protocol):
 
     async def get_node(self, ref: str) -> Node: ...
 
-    async def update_node(self, node_id: str, version: int, spec: NodeSpec) -> Node:
+    async def update_node(self, node_id: str, version: int, spec: NodeSpec, force: bool = False) -> Node:
         """Replace a node's spec. A new role takes effect only after the call has returned.
 
-        Raises FailedPrecondition for a demotion that would lose the quorum.
+        Raises FailedPrecondition for a demotion that would lose the quorum, and without `force` for a change that
+        would take a service below its own quorum.
         """
         ...
 

@@ -7,6 +7,7 @@ from core.errors import FailedPrecondition, NotFound, OutOfSequence
 from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, Role, TaskState, TaskStatus
 from manager.ca.cluster import with_removed_node
 from manager.hazards.nodes import refusals_of_removal
+from manager.hazards.quorum import refusals_of_update
 from manager.queries.lookup import find_node
 from manager.state.store import Transaction, View
 from raft import Member
@@ -20,17 +21,21 @@ def with_manager_status(node: Node, member: Member | None) -> Node:
     return replace(node, manager=ManagerStatus(member.addr, member.leader, reachability))
 
 
-def update_node(tx: Transaction, node_id: str, version: int, spec: NodeSpec, members: Sequence[Member]) -> None:
+def update_node(
+    tx: Transaction, node_id: str, version: int, spec: NodeSpec, members: Sequence[Member], force: bool = False
+) -> None:
     """Replace the node's spec.
 
     Raise NotFound for an unknown node, OutOfSequence for an outdated `version`, and FailedPrecondition for a demotion
-    that would lose the quorum.
+    that would lose the quorum. Without `force`, also raise it if a service would lose its own quorum.
     """
     node = tx.node(node_id)
     if node is None:
         raise NotFound(f"node {node_id} not found")
     if node.meta.version != version:
         raise OutOfSequence
+    if not force and (hazard := next(refusals_of_update(tx, replace(node, spec=spec)), None)):
+        raise FailedPrecondition(f"{hazard.message}. {hazard.refusal}")
     role = node.role
     if spec.role is Role.WORKER and node.spec.role is Role.MANAGER:
         check_demotion(tx, node_id, members)

@@ -45,6 +45,7 @@ from manager.teams import policy
 from manager.teams.quota import within_quota
 from manager.workloads.autoscaler.checks import check_autoscale
 from manager.workloads.job_checks import check_cron, created_job, updated_job
+from manager.workloads.quorum_checks import check_quorum
 from manager.workloads.sidecar_checks import check_group, check_sidecar
 
 
@@ -152,6 +153,7 @@ def restore_spec(tx: Transaction, service: Service, previous: ServiceSpec, now: 
     check_fixed_addresses(tx, previous)
     check_references(tx, previous)
     check_group(tx, previous)
+    check_quorum(tx, previous, service)
     service = _for_group_of(tx, service, previous)
     if service.spec.mode.is_job:
         check_cron(tx, previous, service)
@@ -207,6 +209,7 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     check_canary(view, spec, current)
     check_cron(view, spec, current)
     check_engine_needs(view, spec, current)
+    check_quorum(view, spec, current)
     check_sidecar(view, spec)
     for mount in spec.task.container.mounts:
         if mount.volume is not None:

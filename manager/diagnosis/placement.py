@@ -10,7 +10,7 @@ from manager.orchestrator.start_conditions import is_blocked
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait
 from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
-from manager.queries.tasks import example_task, host_of, is_live, may_have, neighbours, satisfies
+from manager.queries.tasks import example_task, host_of, is_live, may_have, neighbours, newest, satisfies, was_placed
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import View
 from manager.storage.paths.advice import access_of
@@ -55,6 +55,17 @@ def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[F
         yield from _missing_global_tasks(view, service, live)
     else:
         yield from _lost_paths(view, service.spec.name, live)
+        yield from _lost_room(view, live)
+
+
+def _lost_room(view: View, live: Sequence[Task]) -> Iterator[Finding]:
+    """Yield a finding if no node can take the replacement of a task whose node is down."""
+    for task in (task for task in live if is_waiting(task) and task.status.err):
+        former = newest(filter(was_placed, neighbours(view, task)))
+        if former is not None and is_on_down_node(view, former):
+            message = f"{task.service_name}.{task.place} has had no node since {host_of(view, former)} went down"
+            yield Finding(Code.NODE, Severity.WARNING, message)
+            return
 
 
 def _lost_volumes(view: View, name: str, live: Sequence[Task]) -> Iterator[Finding]:

@@ -23,15 +23,18 @@ from core.model import (
 )
 from core.settings.labels import TRIAL
 from core.settings.routes import is_router
-from core.settings.volumes import BackupState
+from core.settings.service import settings_of
+from core.settings.volumes import BACKUP, BackupState
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT
 from core.words import shortened
 from manager.diagnosis.nodes import subject_of_node
 from manager.diagnosis.placement import main_reason
+from manager.diagnosis.quorum import all_volumes, cost_of_loss
 from manager.diagnosis.rehearsal import Rehearsal
 from manager.images.usage import last_copies_on
+from manager.queries import members
 from manager.queries.bindings import group_bindings, policy_of, present, unbound_volumes
-from manager.queries.data import unbound_data
+from manager.queries.data import data_mounts, unbound_data
 from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
 from manager.queries.nodes import hostname_of
 from manager.queries.pressure import shortages_of
@@ -161,6 +164,8 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
             kind = "standby copy" if copy.is_standby else "backup"
             message = f"volume {name} has a {kind} that is {age_of(now - copy.at)} old"
             yield Finding(Code.DATA_LOSS, Severity.NOTE, message)
+        elif service := members.service_of(view, volume):
+            yield _of_replicated(view, service, volume)
         else:
             yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_backups(view, "pyswarm volume update", name))
     for folder in folders_on(view, node.id):
@@ -169,6 +174,16 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
     images = sorted(engine_name(reference_of(image.spec)) for image in last_copies_on(view, node.id))
     if images and not has_backup:
         yield _gap(Code.DATA_LOSS, f"these images have no copy: {_listed(images)}", "add a node", _ADD_NODE)
+
+
+def _of_replicated(view: View, service: Service, volume: Volume) -> Finding:
+    """Return a note about a member's volume without a copy. For the first one, ask for the service's only backup."""
+    name = volume.spec.name
+    message = f"volume {name} is replicated by {service.spec.name}"
+    volumes = all_volumes(view, service) or [volume]
+    if volume.id != volumes[0].id or any(BACKUP in each.labels for each in volumes):
+        return Finding(Code.DATA_LOSS, Severity.NOTE, message)
+    return _gap(Code.DATA_LOSS, f"{message}, but no member has backups", *_backups(view, "pyswarm volume update", name))
 
 
 def _unbound(name: str, state: str) -> Finding:
@@ -245,6 +260,8 @@ def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding, ow
     service = view.service(service_id)
     if service is None or is_sidecar(service):
         return None
+    if members.quorum_of(service):
+        return cost_of_loss(view, service)
     slots = (view.tasks_of_slot(service_id, task.slot) for task in lost if task.slot)
     next_tasks = [task for slot in slots for task in slot if is_live(task) and task.status.state < TaskState.RUNNING]
     moved = sum(task.status.state >= TaskState.ASSIGNED and task.node_id != lost[0].node_id for task in next_tasks)
@@ -253,14 +270,24 @@ def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding, ow
     if has_others and (moved >= len(lost) or not lost[0].slot):
         return None
     if moved >= len(lost):
-        command = "pyswarm router update --global" if is_router(service.spec.task) else "pyswarm service scale NAME=2"
-        remedy = "to avoid this, run a second task on another node"
+        remedy, command = _second_task(view, service)
         return Finding(Code.INTERRUPTION, Severity.NOTE, "", remedy, command=command, services=(name,))
     waiting = [task for task in next_tasks if task.status.state < TaskState.ASSIGNED]
     cause = _pinned(own, lost) or (
         replace(quorum, message="") if quorum.is_problem else _why_unreplaced(view, service, lost, waiting)
     )
     return replace(cause, code=Code.FEWER_TASKS if has_others or moved else Code.OUTAGE, services=(name,))
+
+
+def _second_task(view: View, service: Service) -> Remedy:
+    """Advise a second task only for a web server without data. Others, such as Redis, may have theirs in memory."""
+    words = "to avoid this, run a second task on another node"
+    if is_router(service.spec.task):
+        return Remedy(words, "pyswarm router update --global")
+    has_data = any(mount.writes and mount.is_local and not mount.is_cache for mount in data_mounts(view, service))
+    if has_data or not settings_of(service.spec).routes:
+        return Remedy("")
+    return Remedy(words, "pyswarm service scale NAME=2")
 
 
 def _pinned(view: View, lost: Sequence[Task]) -> Finding | None:

@@ -8,7 +8,7 @@ from core.settings.labels import NO_NODE, STACK, STOPPED
 from core.settings.releases import Revert
 from core.settings.routes import ROUTER_NAME, is_router
 from core.words import pluralize
-from manager.diagnosis import sidecars
+from manager.diagnosis import quorum, sidecars
 from manager.diagnosis.failures import failures, not_restarted
 from manager.diagnosis.hidden_files import of_hidden_files
 from manager.diagnosis.kills import of_kills, of_memory_kills
@@ -50,6 +50,8 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
     if not live and (stopped := _stopped_by_migration(service)):
         return about(subject_of(service), [stopped])
+    missing = [task for task in live if quorum.is_missing(view, service, task, now)]
+    live = [task for task in live if task not in missing]
     stable = sidecars.in_run_of_main(view, without_canary(service))
     if service.halted:
         ended = _halted(view, service)
@@ -60,6 +62,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     up_to_date = [task for task in live if not is_dirty(view, task, service_for(service, task))]
     found = [
         *_update(view, service, now),
+        *quorum.of_members(view, service, missing),
         *of_cron_job(view, service, now),
         *unplaced(view, service, live, now),
         *lost_nodes(view, service, live),

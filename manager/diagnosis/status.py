@@ -13,8 +13,10 @@ from manager.diagnosis.remedies import has_failed
 from manager.diagnosis.service import of_service
 from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.restart import is_filled
+from manager.orchestrator.rollout import goes_on_without
 from manager.orchestrator.update_status import failure_message, state_of
 from manager.queries.finding import ADVISORIES, Finding
+from manager.queries.members import quorum_of
 from manager.queries.nodes import must_leave
 from manager.queries.sidecars import main_of
 from manager.queries.tasks import (
@@ -117,6 +119,8 @@ class ServiceStatus:
 def status_of(view: View, service: Service, now: int) -> ServiceStatus:
     slots = _slots(view, in_run_of_main(view, service), now)
     done, total = sum(slot.is_done for slot in slots), _total(main_of(view, service) or service, slots)
+    if done < total and quorum_of(service):
+        total = max(done, quorum_of(service), total - skipped_slots(view, service, is_rollback=False))
     counts = count_tasks(view, service)
     if service.spec.mode.is_job or (slots and done == total and all(is_dead(slot.task) for slot in slots)):
         counts = counts._replace(desired=max(0, min(counts.desired, total - done)))
@@ -131,6 +135,12 @@ def status_of(view: View, service: Service, now: int) -> ServiceStatus:
         awaited(service, now),
         _rejections_by_all(view, service, slots, now),
     )
+
+
+def skipped_slots(view: View, service: Service, is_rollback: bool) -> int:
+    """Count the slots that wait for the node with their data, and without which a change can end."""
+    filled = (slot for slot, tasks in view.slots(service.id).items() if any(map(is_wanted, tasks)))
+    return sum(goes_on_without(view, service, slot, is_rollback) for slot in filled)
 
 
 def _total(service: Service, slots: Sequence[Slot]) -> int:
@@ -191,6 +201,8 @@ def _slot(view: View, service: Service, tasks: Sequence[Task], stored: Sequence[
     """`tasks` are those of the slot's `stored` tasks that count, from the oldest to the newest."""
     task = next((task for task in reversed(tasks) if is_live(task)), tasks[-1])
     is_up = task.status.state is TaskState.RUNNING and is_wanted(task) and not service.spec.mode.is_job
+    if task.status.err and quorum_of(service):
+        is_up = False  # an unhealthy member keeps running
     # After a return to an earlier spec, a task that had this spec long ago does not decide the result.
     is_final = is_dead(task) and (service.spec.mode.is_job or newest(stored) is task)
     if is_up or (is_final and _has_succeeded(task)):

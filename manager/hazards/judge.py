@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from manager.hazards import backups, migrations, nodes, services, stacks, volumes, writers
+from manager.hazards import backups, migrations, nodes, quorum, services, stacks, volumes, writers
 from manager.hazards.proposal import Hazard, Proposal
 from manager.state.store import View
 
@@ -40,6 +40,10 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     backups.removed_target,
     nodes.update,
     nodes.removal,
+    quorum.nodes,
+    quorum.waiting_updates,
+    quorum.new_quorums,
+    quorum.restores,
 )
 
 

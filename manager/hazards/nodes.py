@@ -10,6 +10,7 @@ from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal
 from manager.hazards.services import unmet_constraints
 from manager.images.usage import last_copies_on
+from manager.queries import members
 from manager.queries.bindings import moves_on_drain, policy_of, users_of
 from manager.queries.data import unbound_data
 from manager.queries.nodes import hostname_of, is_silent
@@ -47,6 +48,8 @@ def of_drain(view: View, node: Node) -> Iterator[Hazard]:
             yield Hazard(HazardCode.MOVED, f"volume {name} moves to another node{tasks}")
         elif not users:
             yield Hazard(HazardCode.LEFT_OVER, f"{stays}; no service uses it. {move}")
+        elif members.service_of(view, volume):
+            yield Hazard(HazardCode.STOPPED, f"{stays}, so {volume.service_name} has one member less. {move}")
         elif policy_of(view, volume.labels).waits:
             yield Hazard(HazardCode.STOPPED, f"{stays}, so the tasks of {users} stop. {move}")
         else:

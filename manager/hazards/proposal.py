@@ -56,6 +56,8 @@ class Proposal:
     adopted_paths: Mapping[str, Node] = field(default_factory=dict)
     updated_node: Node | None = None
     """The node with its new spec."""
+    is_forced: bool = False
+    """Whether the user has given --force to `node update`."""
     removed_node: Node | None = None
     volume_placement: str = ""
     """The cluster's new default."""

@@ -161,7 +161,7 @@ def unmet_constraints(view: View, service: Service, task: Task, node: Node) -> I
 
 
 def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    for restarted in _restarted(view, proposal):
+    for restarted in restarted_services(view, proposal):
         service = main_of(view, restarted) or restarted
         tasks = _running(view, service)
         if len(tasks) != 1 or (starts_first(view, service) and not exclusive_volumes(view, service)):
@@ -177,7 +177,7 @@ def _is_shared(view: View, mount: DataMount) -> bool:
     return mount.is_volume and mount.allows_writers and len(users_of(view, mount.name)) > 1
 
 
-def _restarted(view: View, proposal: Proposal) -> list[Service]:
+def restarted_services(view: View, proposal: Proposal) -> list[Service]:
     """Return the services whose tasks are replaced.
 
     The specs of a deployment lack digests and ids, so they cannot be compared. Its client names these services later.
@@ -193,7 +193,7 @@ def _restarted(view: View, proposal: Proposal) -> list[Service]:
 def unnamed_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for each volume of an image that is deleted with a task that ends."""
     stopped = [name for name, spec in proposal.specs.items() if spec.replicas == 0]
-    for service in (*_restarted(view, proposal), *services_named(view, [*proposal.removed, *stopped])):
+    for service in (*restarted_services(view, proposal), *services_named(view, [*proposal.removed, *stopped])):
         yield from _unnamed_volumes_of(view, service, proposal.specs.get(service.spec.name, service.spec))
     for old, new in promotions(view, proposal):
         yield from _unnamed_volumes_of(view, old, new.spec)

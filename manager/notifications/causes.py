@@ -24,6 +24,7 @@ _URGENT_WARNINGS = (
     Code.DISK,
     Code.FAILING_REQUESTS,
     Code.FAILURES,
+    Code.MEMBERS,
     Code.OFTEN_SILENT,
     Code.OUT_OF_MEMORY,
     Code.PRESSURE,
@@ -41,7 +42,16 @@ _REPORTED_SEPARATELY = (
     Code.PRESSURE,
 )
 """Other problems of the same subject must not hide these."""
-_EFFECTS_OF_A_LOST_NODE = (Code.NODE, Code.PLACEMENT, Code.VOLUME, Code.NO_SERVERS, Code.IMAGE, Code.ROUTER, Code.CRON)
+_EFFECTS_OF_A_LOST_NODE = (
+    Code.NODE,
+    Code.MEMBERS,
+    Code.PLACEMENT,
+    Code.VOLUME,
+    Code.NO_SERVERS,
+    Code.IMAGE,
+    Code.ROUTER,
+    Code.CRON,
+)
 _UNTIL_REPLACED = (Code.RELEASE, Code.ROLLED_BACK)
 """These become notes after an hour, but their problem ends only with the next successful change."""
 

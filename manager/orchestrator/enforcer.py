@@ -9,6 +9,7 @@ from core.model import Node, Resources, ServiceMode, Task, TaskState, Team
 from manager.orchestrator.moves import moves_start_first
 from manager.orchestrator.restart import replace_task
 from manager.queries.encryption import can_encrypt, uses_encrypted_network
+from manager.queries.members import quorum_of
 from manager.queries.nodes import is_usable
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import (
@@ -17,6 +18,7 @@ from manager.queries.tasks import (
     UNMET_CONSTRAINTS,
     holds_slot,
     in_order,
+    is_dirty,
     is_live,
     satisfies,
     service_for,
@@ -132,6 +134,8 @@ def _move(tx: Transaction, task: Task, ids: IdSource, now: int) -> None:
     service = tx.service(main.service_id)
     if service is None or not holds_slot(main) or runs_to_its_end(tx, main):
         return
+    if quorum_of(service) and is_dirty(tx, main, service):
+        return  # the update replaces the members in turn
     if service.spec.mode is not ServiceMode.REPLICATED:
         _reject(tx, main, UNMET_CONSTRAINTS, now)
     elif main.id == task.id and moves_start_first(tx, main):

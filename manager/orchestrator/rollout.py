@@ -26,7 +26,8 @@ from manager.orchestrator.restart import delay_of, may_replace
 from manager.orchestrator.retries import backoff_end, is_excused
 from manager.orchestrator.slot_states import Phase, SlotState, SlotTable, Trait
 from manager.orchestrator.update_status import early_end, state_of
-from manager.queries.bindings import bindings_of
+from manager.queries import members
+from manager.queries.bindings import absent_volume, bindings_of
 from manager.queries.nodes import is_usable, must_leave
 from manager.queries.sidecars import sidecars_run, tasks_beside
 from manager.queries.tasks import (
@@ -43,7 +44,7 @@ from manager.queries.tasks import (
 )
 from manager.queries.waits import is_awaited_to_complete, may_still_run
 from manager.scheduler.verdicts import could_replace
-from manager.state.store import Slot, Transaction
+from manager.state.store import Slot, Transaction, View
 
 DEFAULT_MONITOR = 5 * SECOND
 GROUP_DELAY = 3 * SECOND
@@ -106,6 +107,15 @@ class Rollout:
     @property
     def done(self) -> bool:
         return not self.slots.count(Phase.DIRTY, Phase.STARTING, Phase.DELAYED, Phase.MONITORED, Phase.DISCONNECTED)
+
+    def next_slot(self, tx: Transaction, service: Service, config: UpdateConfig) -> Slot | None:
+        """Return one of the dirty slots that may be replaced now."""
+        return self.next_dirty() if self.capacity(config) > 0 else self.next_exchange(tx, service, config)
+
+    def waiting_reason(self, view: View, service: Service) -> str:
+        """Return a task's id and why it waits; empty if none does."""
+        task = self.slots.first_waiting_task(Trait.WAITING)
+        return f"{task.id} waits: {task.status.err}" if task is not None else ""
 
     def capacity(self, config: UpdateConfig) -> int:
         """Return how many more slots may be updated now."""
@@ -241,7 +251,7 @@ class Rollout:
         is_new = was_replaced or overlaps or check.is_rollback
         lacks_node = all(task.status.state < TaskState.ASSIGNED for task in current)
         is_skipped = lacks_node and check.has_node_that(_is_unusable) and not check.has_node_that(_is_disconnected)
-        if is_new and not is_skipped:
+        if is_new and not is_skipped and not goes_on_without(check.tx, check.service, check.slot, check.is_rollback):
             state.phase = Phase.STARTING
             if _is_retried(check):
                 state.traits.add(Trait.RETRIED)
@@ -331,6 +341,36 @@ class OrderedRollout(Rollout):
             if not any(may_still_run(check.tx, task) for task in check.live):
                 state.traits.add(Trait.UNSETTLED)  # its task waits for a node that is down
         return state
+
+
+class QuorumRollout(Rollout):
+    """The update of a service with a quorum: from the highest slot downwards, and never of a member that it needs.
+
+    Members that do not work are replaced at once, because the update may be their repair.
+    """
+
+    def next_slot(self, tx: Transaction, service: Service, config: UpdateConfig) -> Slot | None:
+        tasks = self._outdated_tasks(tx, service)
+        candidates = [task for task in tasks if not members.may_work(tx, task)]
+        if self.capacity(config) > 0:
+            candidates += [task for task in tasks if not members.why_needed(tx, task)]
+        return candidates[0].slot if candidates else None
+
+    def waiting_reason(self, view: View, service: Service) -> str:
+        tasks = self._outdated_tasks(view, service)
+        if tasks and not self.slots.count(Phase.STARTING) and all(members.why_needed(view, task) for task in tasks):
+            return f"{tasks[0].id} waits: {members.why_needed(view, tasks[0])}"
+        return super().waiting_reason(view, service)
+
+    def _outdated_tasks(self, view: View, service: Service) -> list[Task]:
+        slots = sorted(self.dirty, reverse=True)
+        return [task for slot in slots for task in view.tasks_of_slot(service.id, slot) if holds_slot(task)]
+
+
+def goes_on_without(view: View, service: Service, slot: Slot, is_rollback: bool) -> bool:
+    """Return whether an update or rollback can end although the slot waits for the node with its data."""
+    is_dispensable = is_rollback or members.quorum_of(service) > 0
+    return is_dispensable and isinstance(slot, int) and absent_volume(view, service, slot) is not None
 
 
 def _current_tasks(check: _Check) -> list[Task]:

@@ -16,10 +16,11 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
     UpdateState,
+    Volume,
 )
 from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled
-from manager.orchestrator.rollout import OrderedRollout, Rollout, has_succeeded_after_pause
+from manager.orchestrator.rollout import OrderedRollout, QuorumRollout, Rollout, has_succeeded_after_pause
 from manager.orchestrator.sidecar_updates import include_sidecars
 from manager.orchestrator.slot_states import Phase, Trait
 from manager.orchestrator.update_status import (
@@ -35,6 +36,7 @@ from manager.orchestrator.update_status import (
     write_status,
 )
 from manager.queries.ingress_network import needs_route_address
+from manager.queries.members import quorum_of
 from manager.queries.nodes import is_usable, node_changed
 from manager.queries.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
 from manager.queries.tasks import (
@@ -109,6 +111,13 @@ class UpdateSupervisor:
                     self._services.add(former.id)
         elif isinstance(item, Node) and node_changed(event):
             self._check_node(tx, item, now)
+            self._check_members()
+        elif isinstance(item, Volume):
+            self._check_members()
+
+    def _check_members(self) -> None:
+        """Continue the rollouts that may have waited for a member's node, move or backup."""
+        self._changed.extend(key for key, rollout in self._rollouts.items() if isinstance(rollout, QuorumRollout))
 
     def _keeps_tasks(self, old: StoreObject | None, service: Service) -> bool:
         """Return whether the change from `old` to `service` keeps all tasks up to date, for example if only the number
@@ -125,12 +134,14 @@ class UpdateSupervisor:
         return (old.spec.task, old.spec.endpoint) == (service.spec.task, service.spec.endpoint)
 
     def _check_node(self, tx: Transaction, node: Node, now: int) -> None:
-        """Check the tasks of global services on a changed node.
+        """Check the tasks of global services, and those with volumes, on a changed node.
 
         Updates skip the tasks on a node that accepts no new tasks. When the node accepts tasks again, its outdated
         tasks must be replaced.
         """
         for task in list(tx.tasks_of_node(node.id)):
+            if task.volumes:
+                self._update_slot(tx, task.service_id, task.slot, now)
             if task.slot or not is_live(task):
                 continue
             service = tx.service(task.service_id)
@@ -175,8 +186,7 @@ class UpdateSupervisor:
             return
         service = include_sidecars(tx, service, now)
         former = self._rollouts.get(service_id)
-        downwards = is_ordered(service.spec) and state_of(service) is not UpdateState.ROLLBACK_STARTED
-        kind = OrderedRollout if downwards else Rollout
+        kind = _kind_of_rollout(service)
         starting = former.slots.having(Phase.STARTING) if former else ()
         self._rollouts[service_id] = kind(service.spec_version, starting)
         self._unscanned.extend((service_id, slot) for slot in tx.slots(service_id))
@@ -202,7 +212,9 @@ class UpdateSupervisor:
             fail(tx, service, failed, now)
             self._services.add(service_id)
         elif not rollout.done:
-            service = wait_for(tx, service, _waiting_reason(rollout)) if rolling else begin(tx, service, now)
+            if not rolling:
+                service = begin(tx, service, now)
+            service = wait_for(tx, service, rollout.waiting_reason(tx, service))
             self._replace_dirty(tx, service, rollout, limit, now)
         elif _has_all_slots(tx, service, now):
             finish(tx, service, now)
@@ -210,9 +222,8 @@ class UpdateSupervisor:
 
     def _replace_dirty(self, tx: Transaction, service: Service, rollout: Rollout, limit: int, now: int) -> None:
         config = config_of(tx, service)
-        capacity = rollout.capacity(config)
         while rollout.dirty:
-            slot = rollout.next_dirty() if capacity > 0 else rollout.next_exchange(tx, service, config)
+            slot = rollout.next_slot(tx, service, config)
             if slot is None:
                 return
             if tx.mark >= limit:
@@ -220,7 +231,6 @@ class UpdateSupervisor:
                 return
             self._replace(tx, service, tx.tasks_of_slot(service.id, slot), config, now)
             rollout.begin(slot)
-            capacity -= 1
 
     def _replace(
         self, tx: Transaction, service: Service, tasks: Sequence[Task], config: UpdateConfig, now: int
@@ -239,9 +249,11 @@ class UpdateSupervisor:
         tx.create(replace(new, desired_state=TaskState.RUNNING) if start_first else new)
 
 
-def _waiting_reason(rollout: Rollout) -> str:
-    task = rollout.slots.first_waiting_task(Trait.WAITING)
-    return f"{task.id} waits: {task.status.err}" if task is not None else ""
+def _kind_of_rollout(service: Service) -> type[Rollout]:
+    if quorum_of(service):
+        return QuorumRollout
+    downwards = is_ordered(service.spec) and state_of(service) is not UpdateState.ROLLBACK_STARTED
+    return OrderedRollout if downwards else Rollout
 
 
 def _has_all_slots(tx: Transaction, service: Service, now: int) -> bool:

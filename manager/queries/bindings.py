@@ -22,6 +22,7 @@ from core.settings import ready
 from core.settings.one_offs import ONE_OFF
 from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
 from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
+from manager.queries.nodes import is_lost, is_silent, must_leave
 from manager.queries.paths import is_only_place
 from manager.queries.sidecars import main_of, members_of, tasks_beside
 from manager.queries.tasks import is_live, is_wanted, replicas_of
@@ -280,3 +281,15 @@ def stays_with_data(view: View, task: Task) -> bool:
     if is_drained and not any(leaves_with_drain(view, each) for each in volumes):
         return False
     return node.status.state is not NodeState.DOWN or any(policy_of(view, volume.labels).waits for volume in volumes)
+
+
+def absent_volume(view: View, service: Service, slot: int) -> Volume | None:
+    """Return a volume for which the slot has to wait, because its home is down, drained or removed."""
+    for binding in group_bindings(view, service, slot):
+        volume = binding.volume
+        if volume is None or not (volume.node_id and volume.has_data and binding.policy.waits):
+            continue
+        home = view.node(volume.node_id)
+        if is_lost(home) or (must_leave(home) and not is_silent(home) and not leaves_with_drain(view, volume)):
+            return volume
+    return None

@@ -39,12 +39,12 @@ def has_active_version(service: Service | None, task: Task) -> bool:
 def is_up(task: Task, node: Node | None) -> bool:
     """Return whether the task runs, and may be reached. On a node that is down, a service's last tasks may.
 
-    An agent removes the address from the status of an unhealthy task.
+    An agent reports an error for a running task that is unhealthy.
     """
     container = task.status.container
     if node is None or container is None or not container.address:
         return False
-    if task.status.state is not TaskState.RUNNING or not is_wanted(task):
+    if task.status.state is not TaskState.RUNNING or task.status.err or not is_wanted(task):
         return False
     if node.status.state is not NodeState.DOWN:
         return True

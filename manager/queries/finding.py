@@ -94,6 +94,8 @@ class Code(StrEnum):
     """A receiver of messages or of the heartbeat cannot be reached."""
     QUORUM = "quorum"
     """A manager cannot be reached, or the managers tolerate no failure."""
+    MEMBERS = "members"
+    """How many members of a service with a quorum are healthy, and which are not."""
     UPDATE = "update"
     """An update or rollback runs, waits or is paused."""
     ROLLED_BACK = "rolled-back"

@@ -159,6 +159,13 @@ FILTERS = (
         advise=lambda wanted, node: iter(["lacks a path that the task mounts: see `pyswarm path ls`"]),
     ),
     Filter(
+        name="quorum",
+        concerns=lambda wanted: bool(wanted.member_nodes),
+        accepts=lambda wanted, node: node.id not in wanted.member_nodes,
+        objection="another member of the service on {nodes}",
+        advise=lambda wanted, node: iter(["has another member, and a service with a quorum needs a node for each"]),
+    ),
+    Filter(
         name="host ports",
         concerns=lambda wanted: bool(wanted.host_ports),
         accepts=lambda wanted, node: all(map(node.host_ports.is_free, wanted.host_ports)),

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from core.docker.images import images_of, is_cluster_image, without_tag
-from core.levels import FIRST, LEVEL_0_3, LEVEL_0_4
+from core.levels import FIRST, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
 from core.model import (
     Binding,
     GenericResource,
@@ -32,7 +32,9 @@ from core.newer_values import level_needed
 from core.settings import one_offs
 from core.settings.engine_needs import engine_needs
 from core.settings.run_options import needed_features
+from core.settings.service import settings_of
 from core.settings.sidecars import NETWORK
+from manager.queries import members
 from manager.queries.constraints import Constraint, parse_constraints
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.ingress_network import needs_route_address
@@ -87,6 +89,8 @@ class Requirements(NamedTuple):
     """Whether the task is a sidecar or has sidecars. It only explains `level`."""
     path_nodes: frozenset[str] | None = None
     """The ids of the nodes that have the task's paths. They change, so `requirements_of` does not set them."""
+    member_nodes: frozenset[str] = frozenset()
+    """The ids of the nodes that have another member of a service with a quorum. They change too."""
 
 
 ANYTHING = Requirements()
@@ -147,7 +151,8 @@ def current_requirements(task: Task, view: View) -> Requirements:
     """Return the requirements with the cluster's networks and images. A task without an id is an example."""
     if not task.id and view.cluster is not None:
         task = replace(task, log_driver=view.cluster.spec.log_driver)
-    return _with_cluster(requirements_of(task, special_features(view)), task, view)
+    wanted = _with_cluster(requirements_of(task, special_features(view)), task, view)
+    return wanted._replace(member_nodes=members.taken_nodes(view, task))
 
 
 def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> Requirements:
@@ -197,6 +202,8 @@ def _level(task: Task, is_routed: bool) -> int:
         level = max(level, level_needed(port))
     if is_routed:
         level = max(level, LEVEL_0_3)
+    if settings_of(task.spec).quorum:  # an earlier agent would stop an unhealthy member
+        level = max(level, LEVEL_0_5)
     return level
 
 

@@ -8,6 +8,7 @@ from itertools import islice
 from core.clock import SECOND
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
 from manager.queries.encryption import is_encrypted_ingress
+from manager.queries.members import taken_nodes
 from manager.queries.pressure import may_be_node_fault
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import NEVER_PLACED
@@ -246,7 +247,7 @@ class Scheduler:
         batches = [self._queue.batch_for(member) for member in members]
         requirements = [each.requirements for each in batches]
         batch = batches[0]
-        batch.requirements = joint_requirements(requirements)
+        batch.requirements = joint_requirements(requirements)._replace(member_nodes=taken_nodes(tx, task))
         node_of_main = task.node_id if task.main is not None else ""
         destination = storage.locate(tx, members, node_of_main, now)
         if destination.among is not None:

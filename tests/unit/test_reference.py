@@ -5,7 +5,7 @@ import re
 import click
 import pytest
 
-from core.settings import proxy_protocol, ready, routes, socket_mounts, updates, volumes
+from core.settings import proxy_protocol, quorum, ready, routes, socket_mounts, updates, volumes
 from manager.orchestrator.ordered import ORDERED
 from pyswarm.cli.main import cli
 from pyswarm.client.compose.keys import rows
@@ -70,5 +70,9 @@ def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
     labels |= {value for value in vars(volumes).values() if isinstance(value, str) and value.startswith(volumes.PREFIX)}
     assert {ORDERED, proxy_protocol.LABEL, socket_mounts.LABEL, volumes.BACKUP} <= labels
     shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
-    labels |= {row.label for family in (*FAMILIES, ready.FAMILY, updates.FAMILY) for row in family.settings.values()}
+    labels |= {
+        row.label
+        for family in (*FAMILIES, quorum.FAMILY, ready.FAMILY, updates.FAMILY)
+        for row in family.settings.values()
+    }
     assert set(shown) == labels - {volumes.PREFIX} | {f"{routes.PREFIX}NAME.KEY"}

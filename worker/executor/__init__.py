@@ -17,6 +17,9 @@ class Controller(Protocol):
 
     on_readiness: Callable[[Readiness], None]
     """`start` calls this with the reason why the task is not ready, and `wait` when the task has opened its port."""
+    on_health: Callable[[str], None]
+    """If the service has a quorum, `start` and `wait` raise no UnhealthyError. They call this with the error, and with
+    an empty text when the task is healthy."""
 
     @property
     def observed(self) -> Observed:

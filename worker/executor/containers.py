@@ -55,7 +55,11 @@ class Container:
     healthy: "asyncio.Future[None]" = field(default_factory=_future)
     """Done once a health check has succeeded, or once a container without a health check runs."""
     unhealthy: "asyncio.Future[None]" = field(default_factory=_future)
-    """Done once enough health checks have failed. The container is then stopped, even if it becomes healthy again."""
+    """Done once enough health checks have failed. The container is then stopped, even if it becomes healthy again,
+    unless its service has a quorum."""
+    is_healthy: bool = False
+    """The latest result."""
+    health_recorded: asyncio.Event = field(default_factory=asyncio.Event)
 
     @property
     def may_run(self) -> bool:
@@ -71,7 +75,9 @@ class Container:
             self.ended.set_result(code)
 
     def record_health(self, is_healthy: bool) -> None:
-        """Complete the future `healthy` or `unhealthy`, unless it is done."""
+        """Keep the result, and complete the future `healthy` or `unhealthy`, unless it is done."""
+        self.is_healthy = is_healthy
+        self.health_recorded.set()
         future = self.healthy if is_healthy else self.unhealthy
         if not future.done():
             future.set_result(None)

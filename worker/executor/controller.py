@@ -50,6 +50,7 @@ from worker.volumes.first_copies import FirstCopies
 
 _END_TIMEOUT = 5.0
 """Seconds to wait for the end of a container after its hook was killed."""
+_FAILING_CHECK = "its health check fails"
 _HOST_RESTARTED = "its host lost power or was restarted"
 
 log = logger("worker.executor")
@@ -93,6 +94,8 @@ class ContainerController:
         self._killed_after = 0
         self._had_clients = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
+        self.on_health: Callable[[str], None] = lambda error: None
+        self._is_member = settings_of(task.spec).quorum > 0
         if not is_final(task.status.state):
             shared.image_files.register(task, self._templates.task)
 
@@ -137,7 +140,7 @@ class ContainerController:
             await self._wait_for_routes(container)
         if self._options.post_start:
             await self._post_start(container)
-        await asyncio.wait((container.healthy, container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
+        await self._while_healthy(container, container.healthy, container.ended)
         if (check := self._readiness_check()) is not None:
             await self._wait_until_ready(container, check)
         await self._find_hidden_files()
@@ -159,7 +162,7 @@ class ContainerController:
         watching = asyncio.create_task(self._watch_ports())
         try:
             with await self._sockets_checked(container):
-                await asyncio.wait((container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
+                await self._while_healthy(container, container.ended)
         finally:
             watching.cancel()
         await self._check(container)
@@ -275,11 +278,29 @@ class ContainerController:
                 self._observed = dataclasses.replace(self._observed, readiness=found)
                 self.on_readiness(found)
 
+    async def _while_healthy(self, container: Container, *ends: "asyncio.Future[Any]") -> None:
+        """Wait for the first of `ends`, or until the container is unhealthy. For a member, only report its health."""
+        if not self._is_member:
+            await asyncio.wait((container.unhealthy, *ends), return_when=FIRST_COMPLETED)
+            return
+        reporting = asyncio.create_task(self._report_health(container))
+        try:
+            await asyncio.wait(ends, return_when=FIRST_COMPLETED)
+        finally:
+            reporting.cancel()
+
+    async def _report_health(self, container: Container) -> None:
+        await asyncio.wait((container.healthy, container.unhealthy), return_when=FIRST_COMPLETED)
+        while True:
+            container.health_recorded.clear()
+            self.on_health("" if container.is_healthy else _FAILING_CHECK)
+            await container.health_recorded.wait()
+
     async def _post_start(self, container: Container) -> None:
         """Run the hooks to their end, or until the container is unhealthy. If one fails, stop the container."""
         running = asyncio.create_task(self._run_hooks(container, "post_start", self._options.post_start))
         try:
-            await asyncio.wait((running, container.unhealthy), return_when=FIRST_COMPLETED)
+            await self._while_healthy(container, running)
             if running.done():
                 running.result()
         except HookError as error:
@@ -368,7 +389,7 @@ class ContainerController:
                 raise ExitError(code, cause or default_cause)
             if container.ended_with_host and self._task.job_iteration is None:
                 self._observed = dataclasses.replace(self._observed, reason=_HOST_RESTARTED)
-        elif container.unhealthy.done():
+        elif container.unhealthy.done() and not self._is_member:
             raise UnhealthyError(await self._containers.why_unhealthy(container))
 
     async def _find(self) -> Container | None:

@@ -11,6 +11,7 @@ from core.logs import logger
 from core.model import Readiness, Shortage, Task, TaskState, TaskStatus, TeamSpec
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
+from core.settings.service import settings_of
 from core.settings.teams import limits_of
 from worker.executor import Controller, machine
 from worker.executor.containers import StartError
@@ -46,6 +47,7 @@ class TaskManager:
         self.status = status
         self.controller = controller
         controller.on_readiness = self._report_readiness
+        controller.on_health = self._report_health
         self._clock = clock
         self._on_status = on_status
         self._groups = groups or Groups()
@@ -227,9 +229,13 @@ class TaskManager:
     def _report_readiness(self, readiness: Readiness) -> None:
         self._set_status(machine.checked(self.status, readiness, self._clock.now()))
 
+    def _report_health(self, error: str) -> None:
+        if error != self.status.err:
+            self._set_status(replace(self.status, timestamp=self._clock.now(), err=error))
+
     async def _call(self, call: machine.Call) -> None:
         try:
-            if call is machine.Call.WAIT and self.status.err:
+            if call is machine.Call.WAIT and self.status.err and not settings_of(self.task.spec).quorum:
                 raise UnhealthyError(self.status.err)  # the health check failed before the daemon restarted
             await self._groups.before_call(self, call)
             await (self._shutdown() if call is machine.Call.SHUTDOWN else getattr(self.controller, call.value)())

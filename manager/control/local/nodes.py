@@ -32,9 +32,9 @@ class NodeCalls(ObjectCalls):
         await self._read_barrier()
         return self._with_problems([self._with_status(find_node(self._store, ref))])[0]
 
-    async def update_node(self, node_id: str, version: int, spec: NodeSpec) -> Node:
+    async def update_node(self, node_id: str, version: int, spec: NodeSpec, force: bool = False) -> Node:
         validate_node_spec(spec)
-        await self._replicator.update(lambda tx: nodes.update_node(tx, node_id, version, spec, self._members()))
+        await self._replicator.update(lambda tx: nodes.update_node(tx, node_id, version, spec, self._members(), force))
         return self._with_status(self._written(Node, node_id))
 
     async def remove_node(self, ref: str, force: bool) -> None:

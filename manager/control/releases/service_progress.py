@@ -23,6 +23,7 @@ from core.units import format_duration
 from manager.control.releases.one_shots import is_busy
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
 from manager.diagnosis.remedies import exceeded_default, has_failed, reason_of
+from manager.diagnosis.status import skipped_slots
 from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
@@ -30,7 +31,7 @@ from manager.orchestrator.update_status import config_of, failure_of
 from manager.queries.clients import is_switched, is_switching, listens
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import host_of, is_dead, is_dirty, label_of, newest
+from manager.queries.tasks import host_of, is_dead, is_dirty, label_of, newest, replicas_of
 from manager.queries.waits import lost_migration, unknown_end
 from manager.routing.switch import watch_end
 from manager.state.store import PENDING, View
@@ -92,7 +93,7 @@ class ServiceJudge:
 
     def verdict(self, routes: RouteCheck) -> Verdict:
         verdict = self._while_updating()
-        if self._needs_no_further_task():
+        if self._needs_no_further_task() or self._only_lacks_nodes():
             return replace(verdict, progress=Progress.DONE)
         if cause := self._cause_of_failure():
             return replace(verdict, progress=Progress.FAILED, cause=cause)
@@ -213,6 +214,12 @@ class ServiceJudge:
         if canary is not None:
             return canary.is_switch and canary.step_started_at > 0
         return status.phase is not Phase.STARTING and status.done >= status.total
+
+    def _only_lacks_nodes(self) -> bool:
+        """Return whether a revert has done all it can while nodes with the service's data are away."""
+        skipped = skipped_slots(self._view, self._service, is_rollback=True) if self._is_revert else 0
+        has_ended = self._status.phase is not Phase.ROLLING_BACK
+        return skipped > 0 and has_ended and self._status.done + skipped >= replicas_of(self._service)
 
     def _without_port(self) -> list[Task]:
         """Return the new tasks that run, but do not listen on a port that clients need."""

@@ -25,7 +25,7 @@ from core.model import (
     Task,
     UpdateConfig,
 )
-from core.settings import autoscale, cron, paths, ready, socket_mounts, updates
+from core.settings import autoscale, cron, paths, quorum, ready, socket_mounts, updates
 from core.settings.task_template import expand, templates_of
 from manager.control.validation.checks import check_count, check_duration, check_size
 from manager.control.validation.task import validate_task_spec
@@ -80,7 +80,15 @@ def validate_service_spec(spec: ServiceSpec) -> None:
             f"only a replicated service with one replica can have the fixed address {address}: leave the address out"
         )
     _validate_dependencies(spec.name, spec.depends_on)
-    for label in (ORDERED, cron.CRON, autoscale.LABEL, ready.LABEL, updates.SWITCH, updates.DRAIN_TIMEOUT):
+    for label in (
+        ORDERED,
+        cron.CRON,
+        autoscale.LABEL,
+        quorum.LABEL,
+        ready.LABEL,
+        updates.SWITCH,
+        updates.DRAIN_TIMEOUT,
+    ):
         if label in spec.task.container.labels:
             raise InvalidArgument(
                 f"{label} is a label of the service, not of its containers: set it with --label, or under deploy.labels"

@@ -8,6 +8,7 @@ from core.model import Availability, BackupTarget, Node, NodeState, Volume, Volu
 from core.model.volumes import STANDBY
 from core.settings.volumes import BackupState
 from core.words import pluralize
+from manager.queries import members
 from manager.queries.bindings import leaves_with_drain
 from manager.queries.nodes import hostname_of, is_silent, name_of_node
 from manager.state.store import View
@@ -64,16 +65,22 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
         return f"{is_there}, but may only have stalled"
     if obstacle == DOWN and home is not None:
         since = home.status.down_since or home.meta.updated_at
+        for_cache = f". If the volume is a cache, run `pyswarm volume update {name} --placement any`"
         return (
             f"{is_there}{f' since {time_of(since)}' if since else ''}. Start {host}, or join it again if it has "
-            f"left. If it is lost for good, {_recovery(view, volume, ' --node-is-off', since)}. If the volume is a "
-            f"cache, run `pyswarm volume update {name} --placement any`"
+            f"left. If it is lost for good, {_recovery(view, volume, ' --node-is-off', since)}"
+            f"{'' if members.service_of(view, volume) else for_cache}"
         )
     return is_there
 
 
 def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
     """Describe the ways to go on without the data on the volume's home. `flag` is appended to each command."""
+    if service := members.service_of(view, volume):
+        return (
+            f"run `pyswarm volume forget {volume.spec.name}{flag}`, so that the member starts empty and copies the "
+            f"data of the other members of {service.spec.name}. Some engines, such as etcd, must be told first"
+        )
     ways = [
         *_undo_move(view, volume, flag),
         *_promote_standby(view, volume, flag, lost_at),

@@ -21,9 +21,10 @@ from core.model import (
 )
 from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
+from manager.queries import members
 from manager.queries.bindings import claimants, policy_of, present, users_of
 from manager.queries.nodes import has_feature, hostname_of, is_usable
-from manager.queries.tasks import is_dead
+from manager.queries.tasks import is_dead, is_live
 from manager.state.store import Transaction, View, lookup
 from manager.storage.target_secrets import check_credentials
 from manager.storage.volumes import advice, homes, partners, runs, transfers
@@ -85,6 +86,20 @@ def _check_can_be_set_aside(view: View, volume: Volume, node: Node | None) -> No
         raise FailedPrecondition(reason)
 
 
+def _check_members_are_stopped(view: View, volume: Volume) -> None:
+    """Refuse to give one member earlier data than the others have. It could stop replicating unnoticed."""
+    service = members.service_of(view, volume)
+    if service is None:
+        return
+    if any(is_live(task) and task.slot != volume.slot for task in view.tasks_of_service(service.id)):
+        name = service.spec.name
+        raise FailedPrecondition(
+            f"volume {volume.spec.name} belongs to one member of {name}, and the others would keep their newer data. "
+            f"To let this member copy theirs, run `pyswarm volume forget {volume.spec.name}`. To return the whole "
+            f"service to earlier data, first run `pyswarm service scale {name}=0`"
+        )
+
+
 def _update(tx: Transaction, request: _Request) -> None:
     command = request.command
     volume = _stored(tx, command.name)
@@ -119,6 +134,7 @@ def _adopt(tx: Transaction, request: _Request) -> None:
 
 def _adopt_on(tx: Transaction, node: Node, volume: Volume, copy_id: str, request: _Request) -> None:
     origin = _origin(node, volume, copy_id)
+    _check_members_are_stopped(tx, volume)
     if origin:
         _check_can_be_set_aside(tx, volume, node)
     if not is_usable(node) and not policy_of(tx, volume.labels).waits:
@@ -172,6 +188,8 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
 def _forget(tx: Transaction, request: _Request) -> None:
     volume = transfers.idle(tx, _stored(tx, request.command.name))
     _check_home_is_off(tx, volume, request.command)
+    if advice.obstacle_of(tx, volume) != advice.DOWN and (reason := members.why_volume_is_needed(tx, volume)):
+        raise FailedPrecondition(f"{reason}. Repair the other members first")
     if not homes.is_missing(tx, volume):
         _check_can_be_set_aside(tx, volume, tx.node(volume.node_id))
     name, standbys = volume.spec.name, advice.standby_copies(tx, volume.spec.name)
@@ -232,7 +250,7 @@ def _copy_removal(view: View, volume: Volume, request: _Request) -> VolumeRemova
 def _move(tx: Transaction, request: _Request) -> None:
     command = request.command
     target = lookup(tx, Node, command.node) if command.node else None
-    transfers.start_move(tx, _stored(tx, command.name), target, request.new_id, request.now)
+    transfers.start_move(tx, _stored(tx, command.name), target, request.new_id, request.now, is_forced=command.force)
 
 
 def _cancel(tx: Transaction, request: _Request) -> None:
@@ -261,6 +279,8 @@ def start_backup(tx: Transaction, ref: str, run_id: str, now: int, planned: part
         raise FailedPrecondition(reason)
     if not volume.has_data or not volume.node_id:
         raise FailedPrecondition(f"volume {name} has no data yet")
+    if reason := runs.why_backup_waits(tx, volume):
+        raise FailedPrecondition(f"{reason}. Try again later, or use the backup mode `live`, which pauses nothing")
     others = partners.of_copies(tx, volume, partners.backup_terms, planned)
     for each in (volume, *others):
         if not runs.can_run(tx, transfers.idle(tx, each)):
@@ -287,6 +307,7 @@ def _restore(tx: Transaction, request: _Request) -> None:
     volume = transfers.idle(tx, _stored_or_new(tx, command.new_name or command.name, request.new_id))
     others = [transfers.idle(tx, other) for other in partners.of_restore(tx, command)]
     for each in (volume, *others):
+        _check_members_are_stopped(tx, each)
         _check_home_is_off(tx, each, command)
     if wanted is None and volume.node_id and advice.obstacle_of(tx, volume) in ("", advice.LOST):
         wanted = tx.node(volume.node_id)

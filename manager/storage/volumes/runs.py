@@ -22,6 +22,7 @@ from core.settings.cron_times import Schedule
 from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from core.units import parse_duration
+from manager.queries import members
 from manager.queries.bindings import claimants
 from manager.queries.nodes import hostname_of, is_lost, is_usable, must_leave, name_of_node
 from manager.queries.tasks import is_live
@@ -39,6 +40,7 @@ _REST_PER_PAUSE = 100
 _LONGEST_REST = 3600 * SECOND
 """After a failed run, the containers run for _REST_PER_PAUSE times its pause, up to this time (ns)."""
 _DEADLINE = parse_duration(DEFAULT_DEADLINE)
+_QUORUM_RECHECK = 5 * SECOND
 _SHORTEST_GRACE = 60 * SECOND
 _CLOCK_TOLERANCE = 60 * SECOND
 """A copy has its time from the home's clock. It counts for a scheduled time that is up to this much (ns) later."""
@@ -93,7 +95,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
             volume = replace(volume, snapshots=status.snapshots[-MAX_SNAPSHOTS:])
-        if status.is_ready and (error := _why_no_stop(view, volume)):
+        if status.is_ready and (error := _why_no_stop(view, volume) or why_backup_waits(view, volume)):
             status = VolumeJobStatus(is_done=True, error=error)
         runs = _continued(view, volume, runs, _with_partners(view, volume, _BACKUP, status), now)
     due = _due_time(view, volume, runs, plan, now)
@@ -101,6 +103,8 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         others = partners.of_copies(view, volume, partners.backup_terms)
         if not _are_ready(view, others, _BACKUP):
             return replace(volume, backup=runs), None
+        if why_backup_waits(view, volume):
+            return replace(volume, backup=runs), now + _QUORUM_RECHECK
         # As a manual backup, the one after a restore displaces no scheduled ones, which the user may still want.
         is_manual = runs.follows_restore or any(other.backup.follows_restore for other in others)
         runs = replace(started(runs, ids(), now, is_manual=is_manual), partners=partners.names_of(others))
@@ -181,6 +185,11 @@ def why_no_backup(view: View, volume: Volume, target: str) -> str:
     return why_no_target(view, target)
 
 
+def why_backup_waits(view: View, volume: Volume) -> str:
+    """Return why a quorum forbids the backup's pause or stop now; empty if it does not."""
+    return members.why_volume_is_needed(view, volume) if members.backup_interrupts(volume) else ""
+
+
 def _why_no_stop(view: View, volume: Volume) -> str:
     """Return why the backup cannot stop all users of the volume. The bound tasks would then be stopped in vain."""
     home = view.node(volume.node_id)
@@ -218,6 +227,8 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         others = partners.of_copies(view, volume, partners.standby_terms)
         if not _are_ready(view, others, _STANDBY):
             return replace(volume, standby=runs), None
+        if members.why_volume_is_needed(view, volume):
+            return replace(volume, standby=runs), now + _QUORUM_RECHECK
         runs = started(runs, ids(), now)
         try:
             node = _standby_node(view, volume, others, plan)

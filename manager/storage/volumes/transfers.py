@@ -20,6 +20,7 @@ from core.model import (
 )
 from core.model.volumes import INCOMING
 from core.settings.volumes import HOMES, RSYNC
+from manager.queries import members
 from manager.queries.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import has_feature, hostname_of, is_usable, must_leave, name_of_node
@@ -114,17 +115,21 @@ def stops_tasks(volume: Volume) -> bool:
 # Starting
 
 
-def start_move(tx: Transaction, volume: Volume, to: Node | None, move_id: str, now: int, attempt: int = 0) -> None:
+def start_move(
+    tx: Transaction, volume: Volume, to: Node | None, move_id: str, now: int, attempt: int = 0, is_forced: bool = False
+) -> None:
     """Move the volume and those that must stay with it to `to`, or to a suitable node. Raises FailedPrecondition."""
     volumes = moving_together(tx, volume)
     for each in volumes:
         if reason := _why_immovable(tx, each):
             raise FailedPrecondition(reason)
+    if not is_forced and (reason := _why_needed(tx, volumes)):
+        raise FailedPrecondition(reason)
     if to is not None and to.id == volume.node_id:
         raise FailedPrecondition(f"volume {volume.spec.name} is on {volume.hostname} already")
     failed_on = volume.transfer.to_node if volume.transfer is not None and volume.transfer.error else ""
     target = choose_node(tx, volumes, RSYNC, to, exclude=volume.node_id, avoid=failed_on)
-    transfer = VolumeTransfer(move_id, target.id, started_at=now, step_at=now, attempt=attempt)
+    transfer = VolumeTransfer(move_id, target.id, started_at=now, step_at=now, attempt=attempt, is_forced=is_forced)
     for each in volumes:
         tx.update(replace(each, transfer=transfer))
 
@@ -133,6 +138,13 @@ def start_restore(tx: Transaction, volume: Volume, transfer: VolumeTransfer) -> 
     # `has_data` keeps tasks from starting with an empty volume if the restore fails.
     has_data = volume.has_data or not volume.node_id
     tx.update(replace(volume, transfer=transfer, has_data=has_data, awaits_restore=False))
+
+
+def _why_needed(view: View, volumes: Sequence[Volume]) -> str:
+    for volume in volumes:
+        if reason := members.why_volume_is_needed(view, volume):
+            return f"{reason}. Wait for the others, or run `pyswarm volume move --force {volume.spec.name}`"
+    return ""
 
 
 def _why_immovable(view: View, volume: Volume) -> str:
@@ -218,8 +230,11 @@ def _why_unsuitable_for(view: View, volume: Volume, node: Node) -> str:
         return reason
     if node.id == volume.node_id:
         return ""
+    owner = members.service_of(view, volume)
+    if owner is not None and node.id in members.nodes_of_others(view, owner, volume.slot):
+        return f"it has another member of {owner.spec.name}"
     for service in users_of(view, volume.spec.name):
-        objections = objections_on(view, example_task(service), node)
+        objections = objections_on(view, replace(example_task(service), slot=volume.slot), node)
         if objections:
             return f"it cannot run {service.spec.name}: {objections[0].reasons[0]}"
     return ""
@@ -269,6 +284,9 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
         fail(tx, transfer, "the volumes' copies are of different times: try again, or choose a backup with --from", now)
         return
     step = TransferStep(transfer.step + 1)
+    if step is TransferStep.STOPPING and not transfer.is_forced and (reason := _why_needed(tx, volumes)):
+        fail(tx, transfer, reason, now)  # another member has failed during the copy
+        return
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE
     for volume in volumes:

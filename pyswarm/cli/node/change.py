@@ -38,6 +38,7 @@ _DRAIN_TIMEOUT = 900.0
 @click.option(
     "--move-volumes", is_flag=True, help="With --availability drain: move the node's volumes to other nodes, and wait."
 )
+@click.option("--force", is_flag=True, help="Drain or relabel the node even if a service loses its quorum.")
 @click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting until the volumes have moved.")
 @pass_waiting_client
 def update(
@@ -48,6 +49,7 @@ def update(
     label_add: tuple[str, ...],
     label_rm: tuple[str, ...],
     move_volumes: bool,
+    force: bool,
     detach: bool,
 ) -> None:
     if move_volumes and availability != "drain":
@@ -66,7 +68,7 @@ def update(
 
     node_id = read_node(client, reference)["ID"] if availability == "drain" else ""
     volumes = volumes_on(client, node_id) if node_id else []
-    update_node(client, reference, change)
+    update_node(client, reference, change, force)
     click.echo(reference)
     if node_id:
         print_left_behind(client, node_id, volumes)
@@ -155,7 +157,7 @@ def set_role(client: Client, reference: str, role: str) -> bool:
     return update_node(client, reference, change)
 
 
-def update_node(client: Client, reference: str, change: Callable[[api.Node], bool]) -> bool:
+def update_node(client: Client, reference: str, change: Callable[[api.Node], bool], force: bool = False) -> bool:
     """Apply `change` to a node and send the result. Return False, without sending, if `change` returns False.
 
     If the cluster updates the node between reading and writing, the node is read again and `change` is applied again.
@@ -164,9 +166,10 @@ def update_node(client: Client, reference: str, change: Callable[[api.Node], boo
         found = read_node(client, reference)
         if not change(found):
             return False
-        check_change(client, {"UpdatedNode": found["ID"], "NodeSpec": found["Spec"]}, print_once)
+        check_change(client, {"UpdatedNode": found["ID"], "NodeSpec": found["Spec"], "Force": force}, print_once)
+        query = {"version": found["Version"]["Index"], "force": force}
         try:
-            client.post(f"/nodes/{found['ID']}/update", found["Spec"], {"version": found["Version"]["Index"]})
+            client.post(f"/nodes/{found['ID']}/update", found["Spec"], query)
             break
         except ApiError as error:
             if attempts_left == 0 or not error.is_out_of_sequence:

@@ -12,6 +12,7 @@ import click
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
+from core.settings import quorum
 from core.settings.volumes import Policy
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT, order_of
 from pyswarm.cli.cluster.options import package_option
@@ -22,6 +23,7 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.service.rebalance import rebalance
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import OperationFailed
+from pyswarm.client.hazards import hazards_of
 from pyswarm.client.hosts.install import check_upgradable, read_package
 from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.paths import stored_paths
@@ -99,13 +101,16 @@ def _why_not_ready(node: api.Node) -> str:
 def _outages(client: Client, node: api.Node) -> Iterator[str]:
     """Describe the services that wait for the node during its reboot. Refuse if one would start without its data."""
     name = hostname(node)
+    specs = [service["Spec"] for service in client.get("/services")]
+    with_quorum = {spec["Name"] for spec in specs if quorum.FAMILY.valid(spec.get("Labels") or {})}
     for volume in (item for item in volumes_on(client, node["ID"]) if item["Services"]):
         if not Policy(volume["Placement"]).waits:
             raise FailedPrecondition(
                 f"during the reboot of {name}, {', '.join(volume['Services'])} would start elsewhere without the data "
                 f"of volume {volume['Name']}. First run `pyswarm volume update --placement pin {volume['Name']}`"
             )
-        yield f"Down during the reboot of {name}: {', '.join(volume['Services'])} (volume {volume['Name']})"
+        effect = "One member less" if with_quorum.issuperset(volume["Services"]) else "Down"
+        yield f"{effect} during the reboot of {name}: {', '.join(volume['Services'])} (volume {volume['Name']})"
     for path in (item for item in stored_paths(client) or () if item["NodeID"] == node["ID"] and item["Services"]):
         yield f"Down during the reboot of {name}: {', '.join(path['Services'])} (path {path['Path']})"
 
@@ -184,6 +189,7 @@ class _Upgrade:
             host.upgrade(self.package)
             self._wait_for(step, key)
         if self.reboots:
+            wait_until("the node cannot be drained", partial(self._why_no_drain, node_id), timeout=60)
             report("draining")
             key = self._unlock_key()
             update_node(self.client, node_id, _drain)
@@ -218,6 +224,13 @@ class _Upgrade:
         """Return why the restart of a manager that works could cost the quorum."""
         managers = {item["ID"]: _why_not_ready(item) for item in self.client.get("/nodes") if "ManagerStatus" in item}
         return "" if managers.pop(node["ID"], "no manager") else next(filter(None, managers.values()), "")
+
+    def _why_no_drain(self, node_id: str) -> str:
+        """Return why a service needs its member on the node, as while another one recovers from the last reboot."""
+        node = read_node(self.client, node_id)
+        _drain(node)
+        hazards = hazards_of(self.client, {"UpdatedNode": node_id, "NodeSpec": node["Spec"]})
+        return next((hazard["Message"] for hazard in hazards if hazard["Refusal"]), "")
 
     def _why_incomplete(self, before: Collection[str]) -> str:
         present = {service["Spec"]["Name"] for service in self.client.get("/services")}

@@ -47,9 +47,10 @@ _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", s
 @volume_argument
 @_to_option(help="The new node (default: a node that can run the tasks).")
 @click.option("--cancel", is_flag=True, help="Cancel the move or restore, or end the warning about its failure.")
+@click.option("--force", is_flag=True, help="Move it even if its service loses its quorum meanwhile.")
 @_detach_option
 @pass_waiting_client
-def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> None:
+def move(client: Client, name: str, node: str, cancel: bool, force: bool, detach: bool) -> None:
     if cancel and node:
         raise click.UsageError("--cancel cannot be used with --to")
     if cancel:
@@ -58,7 +59,8 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
         print_text(f"Cancelled. The data of {name} is unchanged." if has_home else "Cancelled. Nothing was restored.")
         return
     before = find_volume(client, name)
-    started = send(client, name, "move", Node=resolve_node(client, node))
+    forced = {"Force": True} if force else {}  # earlier daemons refuse the key
+    started = send(client, name, "move", Node=resolve_node(client, node), **forced)
     source, destination = (before or started)["Hostname"], started["Transfer"]["Hostname"]
     print_text(f"Moving {name} from {source} to {destination}")
     if not detach:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from core.settings import ready, updates
+from core.settings import quorum, ready, updates
 from core.settings.routes import valid_routes
 from pyswarm.client.deployment.port_order import published_ports
 from pyswarm.client.deployment.safe_defaults import START_FIRST, STOP_FIRST, has_dependents, obstacles
@@ -15,6 +15,8 @@ def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.T
     """Return why clients notice the replacement of the running `tasks`, and what avoids it; empty if they do not."""
     if ready.START_PERIOD not in spec["Labels"]:
         return ""  # the policy is not `safe`
+    if quorum.LABEL in spec["Labels"]:
+        return ""  # the other members serve
     name = spec["Name"]
     update = spec.get("UpdateConfig") or {}
     ports = ready.valid_settings(spec["Labels"]).ports

@@ -4,7 +4,7 @@ A release judges only the services that it changes, and does not wait for certif
 """
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from core.clock import SECOND
 from pyswarm.client.connection import Client
@@ -24,14 +24,22 @@ _PERIOD = 0.4
 """Seconds between two requests for the findings."""
 _OF_A_START = ("starting", "not-ready", "replicas", "update", "placement", "dependency")
 """The kinds of findings with which a service is not up yet."""
-_OF_AN_OUTAGE = ("failures", "not-restarted", "placement", "no-servers", "not-listening")
+_OF_AN_OUTAGE = ("failures", "not-restarted", "placement", "no-servers", "not-listening", "node", "members")
 _Findings = Mapping[str, Sequence[api.Finding]]
 
 
-def report_outcome(client: Client, stack: str, names: Sequence[str], timeout: int | None, reporter: Reporter) -> None:
+def report_outcome(
+    client: Client,
+    stack: str,
+    names: Sequence[str],
+    timeout: int | None,
+    reporter: Reporter,
+    unchanged: Collection[str] = (),
+) -> None:
     """Wait until the findings about the services are decided, and report them. Raise OperationFailed for errors.
 
-    `timeout` is in nanoseconds: 0 for no limit, and None for the default.
+    `timeout` is in nanoseconds: 0 for no limit, and None for the default. `unchanged` are the services that a
+    successful release has left alone. If they lack a node that is down, this is only reported.
     """
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     show = reporter.start_progress()
@@ -41,9 +49,10 @@ def report_outcome(client: Client, stack: str, names: Sequence[str], timeout: in
     advice = f"Check the stack with `pyswarm stack ps {stack}`."
     while True:
         found = across_restarts(lambda: _read(client, names), advice, reporter.warn)
-        pending = {name: [item for item in items if _is_pending(item)] for name, items in found.items()}
+        judged = {name: items for name, items in found.items() if not (name in unchanged and _lacks_node(items))}
+        pending = {name: [item for item in items if _is_pending(item)] for name, items in judged.items()}
         pending = {name: items for name, items in pending.items() if items}
-        failed = [name for name, items in found.items() if any(map(_is_failure, items))]
+        failed = [name for name, items in judged.items() if any(map(_is_failure, items))]
         if failed:
             raise OperationFailed(_failure(client, not_up(stack, None), failed, found))
         if not pending:
@@ -66,6 +75,10 @@ def errors_of(client: Client, names: Sequence[str]) -> list[str]:
 
 def _read(client: Client, names: Sequence[str]) -> _Findings:
     return {name: read_findings(client, name) for name in names}
+
+
+def _lacks_node(findings: Sequence[api.Finding]) -> bool:
+    return any(item["Kind"] == "node" and item["Severity"] != NOTE for item in findings)
 
 
 def _is_pending(finding: api.Finding) -> bool:

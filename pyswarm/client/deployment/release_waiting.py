@@ -89,7 +89,8 @@ class ReleaseWait:
                 raise ReleaseFailed(release, self._errors_after_revert(release))
             self._reporter.status(next(ending(release)))
         names = list(dict.fromkeys([*changed, *others]))
-        report_outcome(self._client, self._stack, names, self._options.timeout, self._reporter)
+        unchanged = set(others) - set(changed) if release else ()
+        report_outcome(self._client, self._stack, names, self._options.timeout, self._reporter, unchanged)
 
     def _errors_after_revert(self, release: api.Release) -> list[str]:
         if release["State"] != State.REVERTED:

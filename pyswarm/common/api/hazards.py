@@ -56,6 +56,7 @@ class Proposal(ProposedChanges, total=False):
     Deployment: Deployment
     ShareData: bool
     NodeSpec: NodeSpec
+    Force: bool
     KeyAdded: bool
 
 

@@ -11,6 +11,7 @@ from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
 from core.settings.labels import STACK
 from manager.control import TaskCounts
 from manager.networks.encryption_problems import unreachable_peers
+from manager.queries import members
 from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import main_of
 from manager.queries.tasks import is_dead, is_wanted, newest
@@ -54,6 +55,8 @@ class LeaderCollector(Collector):
 
     def __init__(self, view: View, services: Iterable[tuple[Service, TaskCounts]]) -> None:
         self._services = [(service, _values(view, service, counts)) for service, counts in services]
+        with_quorum = (service for service, _ in self._services if members.quorum_of(service))
+        self._members = [(service, len(members.healthy(view, service))) for service in with_quorum]
         self._nodes = [(node, hostname(view, node.id)) for node in view.nodes()]
         self._unreachable = {node.id: len(unreachable_peers(view, node)) for node in view.nodes() if node.tunnel}
 
@@ -82,11 +85,27 @@ class LeaderCollector(Collector):
         yield unreachable
         families = [GaugeMetricFamily(name, text, labels=_LABELS) for name, text in _OF_SERVICES.items()]
         for service, values in self._services:
-            spec = service.spec
-            labels = (spec.name, spec.labels.get(STACK, ""), spec.mode.name.lower().replace("_", "-"))
+            labels = _labels_of(service)
             for family, value in zip(families, values, strict=True):
                 family.add_metric(labels, value)
         yield from families
+        yield from self._of_quorums()
+
+    def _of_quorums(self) -> Iterator[Metric]:
+        text = "Members that must stay healthy; only for services with the label pyswarm.quorum"
+        quorum = GaugeMetricFamily("swarm_service_quorum", text, labels=_LABELS)
+        text = "Members that count towards the quorum"
+        healthy = GaugeMetricFamily("swarm_service_members_healthy", text, labels=_LABELS)
+        for service, count in self._members:
+            quorum.add_metric(_labels_of(service), members.quorum_of(service))
+            healthy.add_metric(_labels_of(service), count)
+        yield quorum
+        yield healthy
+
+
+def _labels_of(service: Service) -> tuple[str, ...]:
+    spec = service.spec
+    return spec.name, spec.labels.get(STACK, ""), spec.mode.name.lower().replace("_", "-")
 
 
 def _values(view: View, service: Service, counts: TaskCounts) -> tuple[int, ...]:

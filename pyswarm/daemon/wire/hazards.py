@@ -62,6 +62,7 @@ def read_proposal(view: View, body: object) -> Proposal:
         volume_commands=[_read_volume_command(view, item) for item in fields.children("Volumes")],
         adopted_paths={path: node for path, node in homes.items() if node is not None},
         updated_node=updated_node,
+        is_forced=fields.flag("Force"),
         removed_node=_find(view, Node, fields.text("RemovedNode")),
         volume_placement=fields.text("VolumePlacement"),
         cluster_backup=fields.text("ClusterBackup"),

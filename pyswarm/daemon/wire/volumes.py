@@ -42,7 +42,7 @@ _KEYS: Mapping[VolumeAction, tuple[str, ...]] = {
     VolumeAction.UPDATE: ("Labels", "RemovedLabels"),
     VolumeAction.ADOPT: ("Node", "Copy", "NodeIsOff", "Alone"),
     VolumeAction.FORGET: ("NodeIsOff",),
-    VolumeAction.MOVE: ("Node",),
+    VolumeAction.MOVE: ("Node", "Force"),
     VolumeAction.CANCEL: (),
     VolumeAction.BACKUP: (),
     VolumeAction.RESTORE: ("Node", "Snapshot", "Target", "NewName", "NodeIsOff", "Alone"),
@@ -64,6 +64,7 @@ def read_command(action: VolumeAction, name: str, body: object) -> VolumeCommand
         target=fields.text("Target"),
         new_name=fields.text("NewName"),
         node_is_off=fields.flag("NodeIsOff"),
+        force=fields.flag("Force"),
         alone=fields.flag("Alone"),
     )
 

@@ -243,6 +243,14 @@ class SimAgent:
         else:
             self._set_status(held, succeeded(held.status, held.step, self._observed(0), self._world.now))
 
+    def report_health(self, error: str) -> None:
+        """Report the result of a health check for each running task, as for members of a quorum."""
+        for task_id, held in self.held.items():
+            if held.status.state is TaskState.RUNNING:
+                held.status = replace(held.status, err=error)
+                if self.connected:
+                    self._report(task_id)
+
     def repeat_status(self, task_id: str) -> None:
         held = self.held[task_id]
         held.status = replace(held.status, message=f"{held.status.state.name.lower()} at {self._world.now}")

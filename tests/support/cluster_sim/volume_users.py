@@ -165,7 +165,10 @@ class VolumeUsers(Users):
     def _set_node(self, node: Node, availability: Availability, labels: Mapping[str, str]) -> None:
         kept = {key: value for key, value in node.spec.labels.items() if key != MOVE_ON_DRAIN}
         wanted = replace(node.spec, availability=availability, labels={**kept, **labels})
-        self._cluster.put_node(replace(node, spec=wanted))
+        self._put_node(replace(node, spec=wanted))
+
+    def _put_node(self, node: Node) -> None:
+        self._cluster.put_node(node)
 
     def _node(self) -> Node:
         return self._rng.choice(sorted(self._cluster.store.nodes(), key=lambda node: node.id))

@@ -249,6 +249,24 @@ async def task_runs_once_healthy_and_fails_once_unhealthy(node: Node) -> None:
 
 
 @case
+async def member_of_a_quorum_reports_its_health_and_is_never_stopped_for_it(node: Node) -> None:
+    check = HealthCheck(("CMD", "test", "-e", "/well"), 500 * MILLISECOND, retries=1)
+    task = make_task(*SLEEP, health_check=check, template={"service_labels": {"pyswarm.quorum": "2"}})
+    node.worker.update([task], [])
+
+    async def reports(state: TaskState, error: str) -> None:
+        manager = node.worker.tasks[task.id]
+        await eventually(f"{state.name}: {error}", lambda: (manager.status.state, manager.status.err) == (state, error))
+
+    await node.until(task, TaskState.STARTING)
+    await reports(TaskState.STARTING, "its health check fails")
+    container = await node.backend.containers.find(task.id)
+    for command, error in (("touch", ""), ("rm", "its health check fails"), ("touch", "")):
+        await node.backend.pauses.execute(container.id, (command, "/well"))
+        await reports(TaskState.RUNNING, error)
+
+
+@case
 async def secret_is_a_read_only_file_with_its_owner_and_mode(node: Node) -> None:
     script = "cd /run/secrets; cat word; stat -c '%u %g %a' word; chmod 777 word 2>/dev/null || echo refused"
     task = make_task("sh", "-c", script, secrets=(SecretReference("s1", "word", FileTarget("word", "7", "8", 0o440)),))

@@ -39,7 +39,7 @@ async def update(request: web.Request) -> web.Response:
     cluster, ref = control(request), request.match_info["ref"]
     wanted, spec = version(request, "node"), read_node_spec(await read_body(request))
     node_id = ref if is_id(ref) else (await rpc(cluster.get_node(ref))).id
-    await rpc(cluster.update_node(node_id, wanted, spec))
+    await rpc(cluster.update_node(node_id, wanted, spec, flag(request, "force")))
     return done()
 
 

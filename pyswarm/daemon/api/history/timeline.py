@@ -20,6 +20,7 @@ from core.model import (
 )
 from core.model.certificates import OWN
 from core.settings import kills
+from core.settings.service import settings_of
 from manager.queries.clients import is_shown_as_canary
 from manager.queries.tasks import is_wanted, satisfies
 from manager.routing.certificates.keeper import names_needed_by
@@ -233,6 +234,8 @@ class _Past:
             yield Step("waiting", now.err)
         if now.state is TaskState.RUNNING and before.state < TaskState.RUNNING:
             yield Step(STARTED)
+        elif now.state is TaskState.RUNNING and now.err != before.err and settings_of(new.spec).quorum:
+            yield Step("unhealthy" if now.err else "healthy", now.err)
         if now.state in ENDS and before.state not in ENDS:
             yield from _end(new)
         elif is_wanted(old) and not is_wanted(new) and before.state <= TaskState.RUNNING and self._service is not None:

@@ -1,0 +1,70 @@
+"""Rules for services with a quorum."""
+
+from collections.abc import Iterator
+
+from core.model import Availability, Node, Volume, VolumeAction
+from core.settings.hazards import HazardCode
+from core.settings.quorum import LABEL
+from manager.hazards.proposal import Hazard, Proposal, service_changes
+from manager.hazards.services import restarted_services
+from manager.queries import members
+from manager.queries.tasks import suits_group
+from manager.state.store import View
+
+_FORCE = "Wait until `pyswarm explain` shows the other members healthy, or add --force to `pyswarm node update`"
+
+
+def nodes(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    if proposal.updated_node is not None:
+        for hazard in refusals_of_update(view, proposal.updated_node):
+            yield hazard._replace(refusal="") if proposal.is_forced else hazard
+    if proposal.removed_node is not None:
+        for task in view.tasks_of_node(proposal.removed_node.id):
+            if reason := members.why_needed(view, task):
+                yield Hazard(HazardCode.QUORUM, reason)
+
+
+def refusals_of_update(view: View, node: Node) -> Iterator[Hazard]:
+    """Yield the needed members that the node's new spec would stop. The leader refuses this for all clients."""
+    old = view.node(node.id) or node
+    begins_drain = node.spec.availability is Availability.DRAIN and old.spec.availability is not Availability.DRAIN
+    for task in view.tasks_of_node(node.id):
+        service = view.service(task.service_id)
+        if service is None or not members.quorum_of(service):
+            continue
+        is_excluded = suits_group(view, old, service) and not suits_group(view, node, service)
+        if (begins_drain or is_excluded) and (reason := members.why_needed(view, task)):
+            yield Hazard(HazardCode.QUORUM, reason, _FORCE)
+
+
+def waiting_updates(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for service in restarted_services(view, proposal):
+        quorum = members.quorum_of(service)
+        if quorum and 0 < (count := len(members.healthy(view, service))) <= quorum:
+            yield Hazard(
+                HazardCode.QUORUM,
+                f"only {count} of the members of {service.spec.name} are healthy, so the update cannot restart these "
+                f"while the quorum is {quorum}. Repair the others, or lower {LABEL} and accept an outage",
+            )
+
+
+def new_quorums(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for old, new in service_changes(view, proposal):
+        if old is not None and members.quorum_of(new) and not members.quorum_of(old):
+            name = new.spec.name
+            yield Hazard(
+                HazardCode.QUORUM,
+                f"tasks of {name} from before {LABEL} are still stopped if their health check fails. To replace them "
+                f"in turn, run `pyswarm service update --force {name}` afterwards",
+            )
+
+
+def restores(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    for command in proposal.volume_commands:
+        volume = view.named(Volume, command.new_name or command.name)
+        if command.action is VolumeAction.RESTORE and volume and (service := members.service_of(view, volume)):
+            yield Hazard(
+                HazardCode.QUORUM,
+                f"the other members of {service.spec.name} keep their data, and may overwrite the restored data or "
+                "fail to replicate it. Empty their volumes with `pyswarm volume forget` before they start",
+            )

@@ -1,0 +1,109 @@
+"""Counts the members of a service with a quorum, and decides whether one may be interrupted.
+
+A member is a slot with its task and its own volumes. pyswarm replicates nothing: it only keeps its own actions from
+taking a member that the quorum needs. Drains, updates, moves and backups all ask `why_needed`.
+"""
+
+from collections.abc import Iterator
+
+from core.model import Availability, NodeState, Service, Task, TaskState, Volume
+from core.settings import volumes
+from core.settings.service import settings_of
+from manager.queries.bindings import claimants, group_bindings
+from manager.queries.sidecars import main_task_of, may_serve
+from manager.queries.tasks import is_live, is_running, label_of, replicas_of, satisfies
+from manager.state.store import View
+
+
+def quorum_of(service: Service | None) -> int:
+    """Return how many members must stay healthy; 0 if the service has no quorum."""
+    return settings_of(service.spec).quorum if service is not None else 0
+
+
+def may_work(view: View, task: Task) -> bool:
+    """Return whether the task was healthy at its last report. On a node that is down, it may still work."""
+    return is_live(task) and task.status.state is TaskState.RUNNING and not task.status.err and may_serve(view, task)
+
+
+def healthy(view: View, service: Service) -> list[Task]:
+    """Return the tasks that count towards the quorum."""
+    return [task for task in view.tasks_of_service(service.id) if may_work(view, task) and is_running(view, task)]
+
+
+def available(view: View, service: Service) -> list[Task]:
+    """Return the healthy members that nothing is about to interrupt."""
+    return [task for task in healthy(view, service) if _stays(view, service, task)]
+
+
+def why_needed(view: View, task: Task) -> str:
+    """Return why the quorum forbids to stop or pause the task now; empty if it does not."""
+    task = main_task_of(view, task)
+    service = view.service(task.service_id)
+    quorum = quorum_of(service)
+    if service is None or not quorum or not may_work(view, task):
+        return ""
+    others = sum(other.id != task.id for other in available(view, service))
+    if others >= quorum:
+        return ""
+    rest = f"only {others} of its members would be available without {label_of(view, task)}"
+    return f"{service.spec.name} has a quorum of {quorum}, but {rest}"
+
+
+def why_volume_is_needed(view: View, volume: Volume) -> str:
+    """Return `why_needed` for the first task of the volume that must not be interrupted."""
+    reasons = (why_needed(view, task) for task in claimants(view, volume))
+    return next(filter(None, reasons), "")
+
+
+def service_of(view: View, volume: Volume) -> Service | None:
+    """Return the service with a quorum whose member has this volume, also while it is scaled to 0."""
+    service = view.service_by_name(volume.service_name)
+    if service is None or not quorum_of(service):
+        return None
+    is_mounted = any(own.id == volume.id for own in volumes_of(view, service, volume.slot))
+    return service if is_mounted else None
+
+
+def volumes_of(view: View, service: Service, slot: int) -> list[Volume]:
+    """Return the stored volumes that only this slot has."""
+    own = (binding.volume for binding in group_bindings(view, service, slot) if binding.mounted.is_per_slot)
+    return list(filter(None, own))
+
+
+def taken_nodes(view: View, task: Task) -> frozenset[str]:
+    """Return the ids of the nodes that cannot take the task, because a node has at most one member."""
+    service = view.service(task.service_id)
+    if service is None or not quorum_of(service):
+        return frozenset()
+    return frozenset(nodes_of_others(view, service, task.slot))
+
+
+def nodes_of_others(view: View, service: Service, slot: int) -> Iterator[str]:
+    """Yield the ids of the nodes that have or receive the data of another member."""
+    size = replicas_of(service)
+    for volume in view.find(Volume, "service", service.spec.name):
+        if volume.slot == slot or 0 < size < volume.slot or service_of(view, volume) is None:
+            continue
+        if volume.node_id:
+            yield volume.node_id
+        if volume.transfer is not None and volume.transfer.is_active:
+            yield volume.transfer.to_node
+
+
+def backup_interrupts(volume: Volume) -> bool:
+    return volumes.settings_of(volume.labels).backup_mode is not volumes.BackupMode.LIVE
+
+
+def _stays(view: View, service: Service, task: Task) -> bool:
+    node = view.node(task.node_id)
+    if node is None or node.status.state is not NodeState.READY or node.spec.availability is Availability.DRAIN:
+        return False
+    if task.slot > replicas_of(service) or not (satisfies(node, task.spec) or satisfies(node, service.spec.task)):
+        return False
+    return not any(map(_is_being_copied, volumes_of(view, service, task.slot)))
+
+
+def _is_being_copied(volume: Volume) -> bool:
+    if volume.transfer is not None and volume.transfer.is_active:
+        return True
+    return bool(volume.standby.run_id) or (bool(volume.backup.run_id) and backup_interrupts(volume))

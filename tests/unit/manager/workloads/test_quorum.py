@@ -1,0 +1,351 @@
+"""Services with the label `pyswarm.quorum`."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition, ServiceRefused
+from core.levels import LEVEL_0_4
+from core.model import (
+    Availability,
+    ManagerStatus,
+    NodeSpec,
+    NodeState,
+    NodeVolumes,
+    Placement,
+    Reachability,
+    ServiceMode,
+    ServiceSpec,
+    Task,
+    TaskState,
+    TransferStep,
+    UpdateConfig,
+    UpdateState,
+    VolumeAction,
+    VolumeJobKind,
+)
+from core.settings.quorum import LABEL
+from core.settings.releases import ACTIVE, State
+from core.settings.volumes import BACKUP
+from manager.control.nodes import update_node
+from manager.diagnosis import Code, Phase, Severity, of_service, status_of
+from manager.diagnosis.risks import risks_of
+from manager.hazards.judge import hazards_of
+from manager.hazards.proposal import Proposal
+from manager.notifications.causes import problems_in
+from manager.queries.clients import is_healthy
+from manager.state.store.level import TooNew
+from pyswarm.daemon.metrics.cluster import LeaderCollector
+from tests.support.memory.releases import release_of, request_for, server, submit
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.stage import make_node
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+
+DRAINED = NodeSpec(availability=Availability.DRAIN)
+NEEDED = "db has a quorum of 2, but only 1 of its members would be available"
+
+
+def database(quorum: str = "2", replicas: int = 3, volume: str = "data-{{.Task.Slot}}", **settings) -> ServiceSpec:
+    made = using(replace(mount(volume, **settings), target="/data"), replicas=replicas)
+    return replace(made, labels={LABEL: quorum}, update=UpdateConfig(parallelism=0))
+
+
+class Members(VolumeCluster):
+    def __init__(self, wanted: ServiceSpec | None = None) -> None:
+        super().__init__()
+        self.add_target()
+        self.db = self.deploy(wanted or database())
+
+    def member(self, slot: int) -> Task:
+        return next(task for task in self.live(self.db.id) if task.slot == slot)
+
+    def set_health(self, slot: int, passes: bool) -> None:
+        task = self.member(slot)
+        self.report_status(task.node_id, task.id, replace(task.status, err="" if passes else "its check fails"))
+
+    def lose(self, slot: int) -> None:
+        self.set_state(self.member(slot).node_id, NodeState.DOWN)
+
+    def set_node(self, slot: int, wanted: NodeSpec, force: bool = False) -> None:
+        node = self.node(self.member(slot).node_id)
+        self.write(lambda tx: update_node(tx, node.id, node.meta.version, wanted, (), force))
+        self.settle()
+
+    def add_node(self) -> None:
+        description = replace(self.node("a").description, hostname="d")
+        self.put_node(replace(make_node("d"), description=description, volumes=NodeVolumes()))
+        self.settle()
+
+    def untouched(self) -> list[int]:
+        """Return the slots that still have their first task."""
+        live = self.live(self.db.id)
+        return sorted(task.slot for task in live if len(self.store.tasks_of_slot(self.db.id, task.slot)) == 1)
+
+    def findings(self) -> list:
+        return [item for item in of_service(self.store, self.service(self.db.id), self.now) if item.is_problem]
+
+    def risks(self, *codes: Code) -> list:
+        tx = self.store.transaction()
+        try:
+            return [item for item in risks_of(tx, MANAGERS, self.new_id, self.now) if item.code in codes]
+        finally:
+            tx.rollback()
+
+
+MANAGERS = [replace(make_node("manager"), manager=ManagerStatus(reachability=Reachability.REACHABLE))]
+
+
+@pytest.mark.parametrize(
+    ("wanted", "error"),
+    [
+        (database("3"), "needs at least 4 replicas"),
+        (database("0"), "from 1 to 14"),
+        (database("majority"), "invalid quorum 'majority'"),
+        (database(replicas=16), "at most 15 replicas"),
+        (database(volume="data"), "a local volume for each replica"),
+        (database(sharing="all"), "a local volume for each replica"),
+        (database(placement="prefer"), "placement=pin"),
+        (replace(database(), mode=ServiceMode.GLOBAL, replicas=None), "a fixed number of replicas"),
+    ],
+)
+def test_quorum_that_cannot_be_kept_is_refused(wanted: ServiceSpec, error: str):
+    with pytest.raises(ServiceRefused, match=error):
+        Members(wanted)
+
+
+def test_label_is_refused_while_a_manager_would_ignore_it():
+    cluster = VolumeCluster()
+    cluster.set_cluster(level=LEVEL_0_4)
+    with pytest.raises(TooNew):
+        cluster.create(database())
+
+
+def test_each_member_gets_its_own_node():
+    cluster = Members(database(replicas=4))
+    assert "another member of the service on 3 nodes" in cluster.member(4).status.err
+    cluster.add_node()
+    assert cluster.member(4).node_id == "d"
+    with pytest.raises(FailedPrecondition, match="another member of db"):
+        cluster.command(VolumeAction.MOVE, "data-1", node="d")
+
+
+def test_label_is_refused_if_two_replicas_have_their_data_on_one_node():
+    cluster = Members(replace(database(replicas=4), labels={}))
+    with pytest.raises(ServiceRefused, match="pyswarm volume move data-4"):
+        cluster.update(cluster.db.id, database(replicas=4))
+
+
+@pytest.mark.parametrize("cause", ["down", "unhealthy", "drained"])
+def test_drain_of_a_needed_member_is_refused_unless_forced(cause: str):
+    cluster = Members()
+    if cause == "down":
+        cluster.lose(1)
+    elif cause == "unhealthy":
+        cluster.set_health(1, False)
+    else:
+        cluster.set_node(1, DRAINED)
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.set_node(2, DRAINED)
+    assert 2 in cluster.untouched()
+    cluster.set_node(2, DRAINED, force=True)
+    assert 2 not in cluster.untouched()
+
+
+def constrained(constraint: str) -> ServiceSpec:
+    return replace(database(), task=replace(database().task, placement=Placement(constraints=(constraint,))))
+
+
+def test_label_of_a_node_excludes_only_an_unhealthy_member():
+    cluster = Members(constrained("node.labels.disk!=slow"))
+    cluster.set_health(1, False)
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.set_node(2, NodeSpec(labels={"disk": "slow"}))
+    cluster.set_node(1, NodeSpec(labels={"disk": "slow"}))
+    assert cluster.untouched() == [2, 3]
+
+
+def test_mistyped_constraint_stops_only_one_member():
+    cluster = Members()
+    cluster.update(cluster.db.id, constrained("node.labels.dsik==ssd"))
+    cluster.change_leader()
+    cluster.follow()
+    assert cluster.untouched() == [1, 2]
+
+
+def test_update_replaces_one_member_at_a_time_and_the_unhealthy_one_first():
+    cluster = Members()
+    cluster.set_health(2, False)
+    cluster.force_update(cluster.db)
+    assert cluster.untouched() == [1, 3]
+    cluster.run_agents(without=[cluster.member(3).node_id])
+    assert cluster.untouched() == [1]
+    cluster.follow()
+    cluster.wait(6)
+    assert cluster.service(cluster.db.id).update_status.state is UpdateState.COMPLETED
+
+
+def test_update_waits_for_a_lost_member_and_says_so():
+    cluster = Members()
+    node_id = cluster.member(1).node_id
+    cluster.lose(1)
+    assert "the update cannot restart these" in hazards_of(cluster.store, Proposal(restarted=["db"]))[0].message
+    cluster.force_update(cluster.db)
+    cluster.follow()
+    assert cluster.untouched() == [2, 3]
+    assert NEEDED in cluster.service(cluster.db.id).update_status.message
+    cluster.set_state(node_id, NodeState.READY)
+    cluster.follow()
+    assert cluster.untouched() == []
+
+
+def test_update_does_not_stop_two_members_whose_daemons_are_silent():
+    cluster = Members()
+    for slot in (1, 2):
+        cluster.miss_heartbeats(cluster.member(slot).node_id)
+    cluster.force_update(cluster.db)
+    cluster.wait(60)
+    assert cluster.untouched() == [1, 2, 3]
+
+
+def test_update_ends_without_a_member_that_the_quorum_does_not_need():
+    cluster = Members(database("1"))
+    cluster.lose(3)
+    cluster.force_update(cluster.db)
+    cluster.follow()
+    cluster.wait(6)
+    assert cluster.untouched() == []
+    assert status_of(cluster.store, cluster.service(cluster.db.id), cluster.now).phase is Phase.RUNNING
+
+
+def test_scaling_keeps_the_members_that_the_quorum_needs():
+    cluster = Members(database("1"))
+    cluster.set_health(1, False)
+    cluster.set_health(2, False)
+    with pytest.raises(ServiceRefused, match="only 0 of the first 2 members"):
+        cluster.update(cluster.db.id, database("1", replicas=2))
+
+
+def test_move_fails_if_another_member_is_lost_during_the_copy():
+    cluster = Members()
+    cluster.add_node()
+    cluster.command(VolumeAction.MOVE, "data-1")
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.set_node(2, DRAINED)
+    cluster.lose(2)
+    cluster.respond(VolumeJobKind.RECEIVE, is_ready=True)
+    cluster.respond(VolumeJobKind.PRECOPY)
+    assert cluster.volume("data-1").transfer.step is TransferStep.FAILED
+    with pytest.raises(FailedPrecondition, match="volume move --force data-1"):
+        cluster.command(VolumeAction.MOVE, "data-1")
+    assert cluster.untouched() == [1, 2, 3]
+    cluster.command(VolumeAction.MOVE, "data-1", force=True)
+    cluster.finish_move()
+    assert cluster.member(1).node_id == "d"
+
+
+@pytest.mark.parametrize(("mode", "rounds"), [("pause", [1, 1, 1]), ("live", [3])])
+def test_backups_that_pause_take_turns(mode: str, rounds: list[int]):
+    cluster = Members(database(backup="offsite", backup_mode=mode))
+    for count in rounds:
+        cluster.wait(6)
+        assert len(cluster.jobs(VolumeJobKind.BACKUP)) == count
+        cluster.respond(VolumeJobKind.BACKUP)
+
+
+@pytest.mark.parametrize("action", [VolumeAction.BACKUP, VolumeAction.FORGET])
+def test_needed_member_is_not_paused_or_emptied(action: VolumeAction):
+    cluster = Members(database(backup="offsite cron=@yearly"))
+    cluster.lose(1)
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.command(action, "data-2")
+
+
+def test_member_is_restored_only_while_the_service_is_stopped():
+    cluster = Members()
+    with pytest.raises(FailedPrecondition, match="service scale db=0"):
+        cluster.command(VolumeAction.RESTORE, "data-1", target="offsite")
+    cluster.update(cluster.db.id, database(replicas=0))
+    cluster.command(VolumeAction.RESTORE, "data-1", target="offsite")
+    assert cluster.volume("data-1").transfer.is_active
+
+
+def test_member_of_a_lost_node_starts_empty_on_a_new_one():
+    cluster = Members()
+    cluster.lose(1)
+    (finding,) = cluster.findings()
+    assert "volume forget data-1 --node-is-off" in finding.remedy
+    cluster.command(VolumeAction.FORGET, "data-1", node_is_off=True)
+    assert not cluster.member(1).node_id
+    cluster.add_node()
+    cluster.follow()
+    assert (cluster.member(1).node_id, cluster.findings()) == ("d", [])
+
+
+def test_unhealthy_member_gets_no_clients_and_is_an_error_only_below_the_quorum():
+    cluster = Members()
+    cluster.set_health(1, False)
+    assert not is_healthy(cluster.store, cluster.member(1))
+    (finding,) = cluster.findings()
+    assert (finding.code, finding.severity) == (Code.MEMBERS, Severity.WARNING)
+    (problem,) = problems_in(cluster.store, [replace(finding, services=("db",))], cluster.now).by_key.values()
+    assert problem.is_urgent
+    cluster.lose(2)
+    assert [item.severity for item in cluster.findings()] == [Severity.ERROR] * 2
+    counts = status_of(cluster.store, cluster.db, cluster.now).counts
+    samples = (
+        one for family in LeaderCollector(cluster.store, [(cluster.db, counts)]).collect() for one in family.samples
+    )
+    values = {sample.name: sample.value for sample in samples}
+    assert (values["swarm_service_members_healthy"], values["swarm_service_quorum"]) == (1, 2)
+
+
+def test_member_that_does_not_get_healthy_after_a_restart_is_reported():
+    cluster = Members()
+    cluster.report(cluster.member(1).id, TaskState.FAILED)
+    cluster.wait(6)
+    cluster.report(cluster.member(1).id, TaskState.STARTING)
+    cluster.wait(90)
+    assert Code.MEMBERS in [item.code for item in cluster.findings()]
+
+
+def test_risks_follow_the_quorum_and_ask_for_one_backup():
+    cluster = Members()
+
+    def gaps() -> list[str]:
+        return [
+            item.message for item in cluster.risks(Code.OUTAGE, Code.FEWER_TASKS, Code.DATA_LOSS) if item.is_problem
+        ]
+
+    assert gaps() == ["volume data-1 is replicated by db, but no member has backups"]
+    cluster.command(VolumeAction.UPDATE, "data-2", labels={BACKUP: "offsite"})
+    assert gaps() == []
+    cluster.lose(1)
+    assert gaps() == ["db stays down: the quorum of 2 is lost"] * 2
+
+
+def test_risks_advise_no_second_replica_of_a_server_without_a_route():
+    (risk,) = Members(spec(name="redis")).risks(Code.INTERRUPTION)
+    assert risk.advice == ""
+
+
+@pytest.mark.parametrize("labels", [{LABEL: "2"}, {}], ids=["quorum", "plain"])
+def test_revert_ends_while_a_node_with_data_is_off(labels: dict[str, str]):
+    cluster = VolumeCluster()
+
+    def deploy(number: int, **options) -> str:
+        task = replace(database().task, container=replace(database().task.container, env=(f"V={number}",)))
+        submit(cluster, request_for(replace(server("db", "db", 3, labels=labels), task=task), **options))
+        for _ in range(40):
+            cluster.follow()
+            cluster.wait(5)
+            if release_of(cluster, number).state not in ACTIVE:
+                break
+        return release_of(cluster, number).state
+
+    assert deploy(1) == State.SUCCEEDED
+    cluster.set_state("a", NodeState.DOWN)
+    assert deploy(2, timeout=60 * SECOND) == State.REVERTED
+    cluster.set_state("a", NodeState.READY)
+    cluster.follow()
+    assert [task.spec.container.env for task in cluster.running(cluster.named("db").id)] == [("V=1",)] * 3

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from core.model import Availability, Node, Volume, VolumeAction
 from core.settings.hazards import HazardCode
 from core.settings.quorum import LABEL
+from core.settings.service import settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.services import restarted_services
 from manager.queries import members
@@ -39,12 +40,13 @@ def refusals_of_update(view: View, node: Node) -> Iterator[Hazard]:
 
 def waiting_updates(view: View, proposal: Proposal) -> Iterator[Hazard]:
     for service in restarted_services(view, proposal):
-        quorum = members.quorum_of(service)
+        quorum = settings_of(proposal.specs.get(service.spec.name, service.spec)).quorum
         if quorum and 0 < (count := len(members.healthy(view, service))) <= quorum:
             yield Hazard(
                 HazardCode.QUORUM,
                 f"only {count} of the members of {service.spec.name} are healthy, so the update cannot restart these "
                 f"while the quorum is {quorum}. Repair the others, or lower {LABEL} and accept an outage",
+                service=service.spec.name,
             )
 
 

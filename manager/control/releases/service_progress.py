@@ -28,6 +28,7 @@ from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
+from manager.queries import members
 from manager.queries.clients import is_switched, is_switching, listens
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
@@ -148,6 +149,9 @@ class ServiceJudge:
             return ReleaseCause(Cause.ONE_SHOT_FAILED, message, self._member.name)
         if self._is_rolled_back() or self._has_failed_tasks():
             return self._failure()
+        if self._is_revert and (reason := self._why_quorum_blocks()):
+            message = f"{reason}; the rollback continues when the missing members are back"
+            return ReleaseCause(Cause.NO_PROGRESS, message, self._member.name)
         if not self._is_first:  # in a new stack, the database may still start
             for item in self._status.findings:
                 if _is_error(item, Code.NOT_READY) and item.task is not None:
@@ -159,6 +163,14 @@ class ServiceJudge:
                 message += f"; if the port stays unused, set the service's label {ready.LABEL}={ready.OFF}"
                 return ReleaseCause(Cause.NOT_READY, message, self._member.name, task.id)
         return None
+
+    def _why_quorum_blocks(self) -> str:
+        """Return why no outdated member can be replaced before a node returns; empty if one can."""
+        view, service = self._view, self._service
+        if replicas_of(service) - skipped_slots(view, service, is_rollback=False) > members.quorum_of(service):
+            return ""
+        outdated = (task for task in members.healthy(view, service) if is_dirty(view, task, service))
+        return next((members.why_needed(view, task) for task in outdated), "")
 
     def _is_rolled_back(self) -> bool:
         return not has_same_settings(self._spec, self._service.spec)

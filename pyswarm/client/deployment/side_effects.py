@@ -67,8 +67,8 @@ def warn_of_side_effects(
             unannounced.add(spec["Name"])
     names = [spec["Name"] for spec in checked]
     for hazard in hazards_of(client, {"Services": with_placeholder_ids(checked), "Restarted": names}):
-        is_outage = hazard["Code"] == HazardCode.RESTARTED and hazard["Service"] in unannounced
-        if is_outage or hazard["Code"] == HazardCode.UNNAMED_VOLUME:
+        is_of_restart = hazard["Code"] in (HazardCode.RESTARTED, HazardCode.QUORUM) and hazard["Service"] in unannounced
+        if is_of_restart or hazard["Code"] == HazardCode.UNNAMED_VOLUME:
             report([hazard], reporter.warn_once)
 
 

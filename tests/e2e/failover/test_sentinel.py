@@ -29,7 +29,7 @@ def hosts() -> Iterator[Cluster]:
 
 
 def deploy(hosts: Cluster, name: str, *variables: str, flags: tuple[str, ...] = (), exit_code: int = 0) -> str:
-    command = ("pyswarm", "stack", "deploy", "--resolve-image=never", *flags, "shop")
+    command = ("timeout", "200", "pyswarm", "stack", "deploy", "--resolve-image=never", *flags, "shop")
     done = hosts.host(name).run("env", "-C", str(_HERE / "sentinel"), *variables, *command, check=False, timeout=400)
     output = (done.stdout + done.stderr).decode()
     print(output)
@@ -87,6 +87,7 @@ def test_data_and_deployments_survive_the_loss_of_the_primary(hosts: Cluster) ->
     hosts.host(lost).poweroff()
     new = primary(hosts, others)
     assert redis(hosts, new, "incr order") == ["2"]
+    wait_for("the replica follows", lambda: all(redis(hosts, name, "get order") == ["2"] for name in others))
     wait_for_healthy(hosts, new, 2)
     wait_for("the end of the grace period", lambda: "is missing" in hosts.pyswarm(new, "status", check=False))
     status = hosts.pyswarm(new, "status", check=False)
@@ -95,7 +96,10 @@ def test_data_and_deployments_survive_the_loss_of_the_primary(hosts: Cluster) ->
     assert _REFUSAL in drain(hosts, new)
     before = [member_on(hosts, name) for name in others]
     assert "is missing; healthy members: 2 of 3" in deploy(hosts, new, "WEB=2")
-    assert "was reverted" in deploy(hosts, new, "WEB=2", "REDIS=2", flags=("--timeout=45s",), exit_code=1)
+    output = deploy(hosts, new, "WEB=2", "REDIS=2", flags=("--timeout=45s",), exit_code=1)
+    print(hosts.pyswarm(new, "service", "history", "shop_redis"))
+    assert "the update cannot restart these" in output
+    assert "was reverted" in output
     assert [member_on(hosts, name) for name in others] == before
     hosts.dev("poweron", lost)
     hosts.start_daemons(lost)

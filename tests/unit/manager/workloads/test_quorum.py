@@ -15,6 +15,7 @@ from core.model import (
     NodeVolumes,
     Placement,
     Reachability,
+    Release,
     ServiceMode,
     ServiceSpec,
     Task,
@@ -26,7 +27,7 @@ from core.model import (
     VolumeJobKind,
 )
 from core.settings.quorum import LABEL
-from core.settings.releases import ACTIVE, State
+from core.settings.releases import State
 from core.settings.volumes import BACKUP
 from manager.control.nodes import update_node
 from manager.diagnosis import Code, Phase, Severity, of_service, status_of
@@ -329,23 +330,38 @@ def test_risks_advise_no_second_replica_of_a_server_without_a_route():
     assert risk.advice == ""
 
 
+def release(cluster: VolumeCluster, number: int, labels: dict[str, str]) -> Release:
+    """Deploy a version with a timeout of a minute, and return its release after two."""
+    task = replace(database().task, container=replace(database().task.container, env=(f"V={number}",)))
+    submit(cluster, request_for(replace(server("db", "db", 3, labels=labels), task=task), timeout=60 * SECOND))
+    for _ in range(24):
+        cluster.follow()
+        cluster.wait(5)
+    return release_of(cluster, number)
+
+
+def versions_after_return(cluster: VolumeCluster) -> list[str]:
+    cluster.set_state("a", NodeState.READY)
+    cluster.follow()
+    return [task.spec.container.env[0] for task in cluster.running(cluster.named("db").id)]
+
+
 @pytest.mark.parametrize("labels", [{LABEL: "2"}, {}], ids=["quorum", "plain"])
 def test_revert_ends_while_a_node_with_data_is_off(labels: dict[str, str]):
     cluster = VolumeCluster()
-
-    def deploy(number: int, **options) -> str:
-        task = replace(database().task, container=replace(database().task.container, env=(f"V={number}",)))
-        submit(cluster, request_for(replace(server("db", "db", 3, labels=labels), task=task), **options))
-        for _ in range(40):
-            cluster.follow()
-            cluster.wait(5)
-            if release_of(cluster, number).state not in ACTIVE:
-                break
-        return release_of(cluster, number).state
-
-    assert deploy(1) == State.SUCCEEDED
+    assert release(cluster, 1, labels).state == State.SUCCEEDED
     cluster.set_state("a", NodeState.DOWN)
-    assert deploy(2, timeout=60 * SECOND) == State.REVERTED
-    cluster.set_state("a", NodeState.READY)
-    cluster.follow()
-    assert [task.spec.container.env for task in cluster.running(cluster.named("db").id)] == [("V=1",)] * 3
+    assert release(cluster, 2, labels).state == State.REVERTED
+    assert versions_after_return(cluster) == ["V=1"] * 3
+
+
+def test_revert_ends_with_the_reason_if_the_quorum_needs_an_updated_member():
+    cluster = VolumeCluster()
+    release(cluster, 1, {LABEL: "2"})
+    cluster.set_state("a", NodeState.DOWN)
+    (task,) = cluster.store.tasks_of_node("b")
+    cluster.report_status("b", task.id, replace(task.status, err="its check fails"))
+    failed = release(cluster, 2, {LABEL: "2"})
+    assert failed.state == State.FAILED
+    assert NEEDED in failed.revert_cause.message
+    assert versions_after_return(cluster) == ["V=1"] * 3

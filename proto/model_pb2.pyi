@@ -1984,12 +1984,14 @@ class NodeStatus(_message.Message):
     DOWN_SINCE_FIELD_NUMBER: _builtins.int
     SILENCE_FIELD_NUMBER: _builtins.int
     RELAY_RESPONDS_FIELD_NUMBER: _builtins.int
+    PROBATION_END_FIELD_NUMBER: _builtins.int
     state: _builtins.int
     message: _builtins.str
     addr: _builtins.str
     down_since: _builtins.int
     silence: _builtins.int
     relay_responds: _builtins.bool
+    probation_end: _builtins.int
     def __init__(
         self,
         *,
@@ -1999,10 +2001,11 @@ class NodeStatus(_message.Message):
         down_since: _builtins.int = ...,
         silence: _builtins.int = ...,
         relay_responds: _builtins.bool = ...,
+        probation_end: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "down_since", b"down_since", "message", b"message", "relay_responds", b"relay_responds", "silence", b"silence", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "down_since", b"down_since", "message", b"message", "probation_end", b"probation_end", "relay_responds", b"relay_responds", "silence", b"silence", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

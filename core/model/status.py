@@ -132,6 +132,8 @@ class NodeStatus:
     silence: Silence = Silence.NONE
     relay_responds: bool = False
     """Whether the relay of a silent node responds, so that only its daemon is silent. See `may_extend_grace`."""
+    probation_end: int = 0
+    """Set for a short time after the return of a node with members of a quorum. It may yet report their end."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ def is_missing(view: View, service: Service, task: Task, now: int) -> bool:
     if not members.quorum_of(service):
         return False
     is_unhealthy = task.status.state is TaskState.RUNNING and bool(task.status.err)
-    is_late = task.status.state is TaskState.STARTING and now - task.meta.created_at > _USUAL_START
+    is_late = task.status.state is TaskState.STARTING and now - task.meta.updated_at >= _USUAL_START
     return is_unhealthy or is_late or absent_volume(view, service, task.slot) is not None
 
 

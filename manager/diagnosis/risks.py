@@ -179,7 +179,7 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
 def _of_replicated(view: View, service: Service, volume: Volume) -> Finding:
     """Return a note about a member's volume without a copy. For the first one, ask for the service's only backup."""
     name = volume.spec.name
-    message = f"volume {name} is replicated by {service.spec.name}"
+    message = f"volume {name} belongs to one of the members of {service.spec.name}"
     volumes = all_volumes(view, service) or [volume]
     if volume.id != volumes[0].id or any(BACKUP in each.labels for each in volumes):
         return Finding(Code.DATA_LOSS, Severity.NOTE, message)

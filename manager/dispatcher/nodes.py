@@ -13,6 +13,8 @@ from core.errors import InvalidArgument, NotFound
 from core.levels import LEVEL_0_5
 from core.model import Availability, Node, NodeDescription, NodeState, NodeStatus, Silence
 from core.text import has_control_characters
+from manager.orchestrator.moves import PROBATION
+from manager.queries.members import quorum_of
 from manager.queries.nodes import KEPT_RETURNS
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
@@ -88,6 +90,8 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
     state = NodeState.DOWN if description.engine_error else NodeState.READY
     status = replace(_next_status(tx, node.status, state, description.engine_error, now), addr=addr)
+    if state is NodeState.READY and node.status.state is NodeState.DOWN and _has_members(tx, node):
+        status = replace(status, probation_end=now + PROBATION)
     registered = replace(node, status=status, description=description)
     if level_of(tx) >= LEVEL_0_5:
         registered = replace(registered, machine_id=machine_id)
@@ -99,6 +103,10 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
         # After a reboot, a filesystem may not be mounted. So tasks wait for the node's next report about paths.
         registered = replace(registered, volumes=replace(node.volumes, paths=()))
     _update(tx, node, registered)
+
+
+def _has_members(view: View, node: Node) -> bool:
+    return any(quorum_of(view.service(task.service_id)) for task in view.tasks_of_node(node.id))
 
 
 def _is_silent(node: Node) -> bool:
@@ -159,7 +167,7 @@ def _next_status(view: View, status: NodeStatus, state: NodeState, message: str,
         return replace(status, message=message)
     if state is NodeState.DOWN and level_of(view) >= LEVEL_0_5:
         return NodeStatus(state, message, status.addr, down_since=now, silence=Silence.SHORT)
-    return NodeStatus(state, message, status.addr)
+    return NodeStatus(state, message, status.addr, probation_end=status.probation_end)
 
 
 def _update(tx: Transaction, old: Node, new: Node) -> None:

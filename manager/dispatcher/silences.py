@@ -1,4 +1,4 @@
-"""Ends the waits of tasks for nodes that are down."""
+"""Ends the waits of tasks for nodes that are down, and the probation of nodes that have returned."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -42,6 +42,9 @@ class Silences:
 
     def _check(self, tx: Transaction, node_id: str, now: int) -> None:
         node = tx.node(node_id)
+        if node is not None and node.status.probation_end:
+            self._end_probation(tx, node, now)
+            return
         if node is None or not node.status.silence:
             self._timers.clear(node_id)
             return
@@ -53,6 +56,12 @@ class Silences:
             return
         tx.change(node, status=replace(node.status, silence=_NEXT[node.status.silence]))
         self._check(tx, node_id, now)
+
+    def _end_probation(self, tx: Transaction, node: Node, now: int) -> None:
+        if now < node.status.probation_end:
+            self._timers.set(node.id, node.status.probation_end)
+        else:
+            tx.change(node, status=replace(node.status, probation_end=0))
 
 
 def _end_of_wait(view: View, node: Node, now: int) -> int:

@@ -368,8 +368,11 @@ class QuorumRollout(Rollout):
 
 
 def goes_on_without(view: View, service: Service, slot: Slot, is_rollback: bool) -> bool:
-    """Return whether an update or rollback can end although the slot waits for the node with its data."""
-    is_dispensable = is_rollback or members.quorum_of(service) > 0
+    """Return whether an update or rollback can end although the slot waits for the node with its data.
+
+    Outside a release, the rollback of a service without a quorum waits, as in Swarm.
+    """
+    is_dispensable = (is_rollback and service.release is not None) or members.quorum_of(service) > 0
     return is_dispensable and isinstance(slot, int) and absent_volume(view, service, slot) is not None
 
 

@@ -98,7 +98,9 @@ def _stays(view: View, service: Service, task: Task) -> bool:
     node = view.node(task.node_id)
     if node is None or node.status.state is not NodeState.READY or node.spec.availability is Availability.DRAIN:
         return False
-    if task.slot > replicas_of(service) or not (satisfies(node, task.spec) or satisfies(node, service.spec.task)):
+    if node.status.probation_end or task.slot > replicas_of(service):
+        return False
+    if not (satisfies(node, task.spec) or satisfies(node, service.spec.task)):
         return False
     return not any(map(_is_being_copied, volumes_of(view, service, task.slot)))
 

@@ -61,6 +61,7 @@ def node_changed(event: Event) -> bool:
         or (node.spec, node.role, node.description) != (old.spec, old.role, old.description)
         or (node.status.state, node.status.addr) != (old.status.state, old.status.addr)
         or node.status.silence is not old.status.silence
+        or node.status.probation_end != old.status.probation_end
     )
 
 

@@ -25,6 +25,7 @@ def hosts() -> Iterator[Cluster]:
         load_images(hosts, {name: [_IMAGE] for name in _NODES})
         hosts.form_with_defaults()
         deploy(hosts, "m1")
+        wait_for("the Sentinels know all members", lambda: all(knows_all(hosts, name) for name in _NODES))
         yield hosts
 
 
@@ -44,6 +45,11 @@ def member_on(hosts: Cluster, name: str) -> str:
 
 def redis(hosts: Cluster, name: str, command: str) -> list[str]:
     return Container(hosts.host(name), member_on(hosts, name)).run(f"redis-cli {command}")
+
+
+def knows_all(hosts: Cluster, name: str) -> bool:
+    """Return whether the Sentinel has found both replicas. It asks the primary for them only every 10 s."""
+    return "slaves=2,sentinels=3" in "".join(redis(hosts, name, "-p 26379 info sentinel"))
 
 
 def primary(hosts: Cluster, names=_NODES) -> str:

@@ -209,6 +209,19 @@ def test_update_does_not_stop_two_members_whose_daemons_are_silent():
     assert cluster.untouched() == [1, 2, 3]
 
 
+def test_member_of_a_returned_node_counts_only_after_the_node_could_report_its_end():
+    cluster = Members()
+    node_id = cluster.member(1).node_id
+    cluster.miss_heartbeats(node_id)
+    cluster.reconnect(node_id)
+    cluster.change_leader()
+    cluster.wait(9)
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.set_node(2, DRAINED)
+    cluster.wait(2)
+    cluster.set_node(2, DRAINED)
+
+
 def test_update_ends_without_a_member_that_the_quorum_does_not_need():
     cluster = Members(database("1"))
     cluster.lose(3)
@@ -318,7 +331,7 @@ def test_risks_follow_the_quorum_and_ask_for_one_backup():
             item.message for item in cluster.risks(Code.OUTAGE, Code.FEWER_TASKS, Code.DATA_LOSS) if item.is_problem
         ]
 
-    assert gaps() == ["volume data-1 is replicated by db, but no member has backups"]
+    assert gaps() == ["volume data-1 belongs to one of the members of db, but no member has backups"]
     cluster.command(VolumeAction.UPDATE, "data-2", labels={BACKUP: "offsite"})
     assert gaps() == []
     cluster.lose(1)

@@ -22,6 +22,7 @@ from pyswarm.client.lookups import resolve_node
 from pyswarm.client.retry import across_restarts, wait_until
 from pyswarm.client.volumes import volumes_on
 from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 _ATTEMPTS = 10
 _JOB_INTERVAL = 1.0
@@ -167,7 +168,7 @@ def update_node(client: Client, reference: str, change: Callable[[api.Node], boo
         if not change(found):
             return False
         check_change(client, {"UpdatedNode": found["ID"], "NodeSpec": found["Spec"], "Force": force}, print_once)
-        query = {"version": found["Version"]["Index"], "force": force}
+        query = {"version": found["Version"]["Index"], **omit_zero(force=force)}
         try:
             client.post(f"/nodes/{found['ID']}/update", found["Spec"], query)
             break

@@ -258,10 +258,10 @@ async def test_node_update_is_retried_after_a_concurrent_change(pyswarm, cluster
     """Concurrent changes are common: the cluster itself updates a node shortly after the node's role has changed."""
     update, refusals = cluster.control.update_node, [OutOfSequence()] * 3
 
-    async def update_after_refusals(node_id, version, spec):
+    async def update_after_refusals(*arguments):
         if refusals:
             raise refusals.pop()
-        return await update(node_id, version, spec)
+        return await update(*arguments)
 
     monkeypatch.setattr(cluster.control, "update_node", update_after_refusals)
     assert (await pyswarm("node", "promote", "vm2")).lines == ["Node vm2 promoted to a manager in the swarm."]

@@ -67,7 +67,7 @@ ONLY_PYSWARM_IN = {
     | {"--no-cron", "--no-autoscale", "--no-canary", "--route-add", "--route-rm"},
     "service logs": {"--grep"},
     "node rm": {"--drain", "--ssh"},
-    "node update": {"--move-volumes", "--detach"},
+    "node update": {"--move-volumes", "--detach", "--force"},
     "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks", "--executor"},
     "swarm join": {"--executor"},
 }

@@ -19,11 +19,16 @@ pytestmark = pytest.mark.lab
 ON_W1 = ("--detach", "--constraint", "node.hostname==w1")
 
 
+def images_on_w1(cluster: Cluster) -> set[str]:
+    """Return the engine's images without the router's, which stays if an earlier test of the cluster had a route."""
+    return {name for name in engine_images(cluster.host("w1")) if "/pyswarm/router:" not in name}
+
+
 def remove_all(cluster: Cluster, service: str) -> None:
     cluster.pyswarm("m1", "service", "rm", service)
     wait_for("the container is removed", lambda: not cluster.containers("w1", all=True))
     cluster.api("m1").post("/pyswarm/images/prune", {"MinAge": 0, "Keep": 0})
-    wait_for("the engine's copy is removed", lambda: not engine_images(cluster.host("w1")))
+    wait_for("the engine's copy is removed", lambda: not images_on_w1(cluster))
 
 
 def test_only_the_node_of_a_task_fetches_its_image(cluster: Cluster) -> None:
@@ -31,7 +36,7 @@ def test_only_the_node_of_a_task_fetches_its_image(cluster: Cluster) -> None:
     image = push(cluster, "shop/web", runnable(layer))
     run_service(cluster, "web", image, *ON_W1)
     cluster.wait_running("web", 1)
-    assert engine_images(cluster.host("w1")) == {engine_name(image)}
+    assert images_on_w1(cluster) == {engine_name(image)}
     assert not blob_file(cluster.host("w2"), layer).exists()
     remove_all(cluster, "web")
     wait_for("the holder deletes the blob", lambda: not blob_file(cluster.host("m1"), layer).exists())

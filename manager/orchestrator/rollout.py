@@ -343,30 +343,6 @@ class OrderedRollout(Rollout):
         return state
 
 
-class QuorumRollout(Rollout):
-    """The update of a service with a quorum: from the highest slot downwards, and never of a member that it needs.
-
-    Members that do not work are replaced at once, because the update may be their repair.
-    """
-
-    def next_slot(self, tx: Transaction, service: Service, config: UpdateConfig) -> Slot | None:
-        tasks = self._outdated_tasks(tx, service)
-        candidates = [task for task in tasks if not members.may_work(tx, task)]
-        if self.capacity(config) > 0:
-            candidates += [task for task in tasks if not members.why_needed(tx, task)]
-        return candidates[0].slot if candidates else None
-
-    def waiting_reason(self, view: View, service: Service) -> str:
-        tasks = self._outdated_tasks(view, service)
-        if tasks and not self.slots.count(Phase.STARTING) and all(members.why_needed(view, task) for task in tasks):
-            return f"{tasks[0].id} waits: {members.why_needed(view, tasks[0])}"
-        return super().waiting_reason(view, service)
-
-    def _outdated_tasks(self, view: View, service: Service) -> list[Task]:
-        slots = sorted(self.dirty, reverse=True)
-        return [task for slot in slots for task in view.tasks_of_slot(service.id, slot) if holds_slot(task)]
-
-
 def goes_on_without(view: View, service: Service, slot: Slot, is_rollback: bool) -> bool:
     """Return whether an update or rollback can end although the slot waits for the node with its data.
 

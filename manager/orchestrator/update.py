@@ -19,8 +19,9 @@ from core.model import (
     Volume,
 )
 from manager.orchestrator.ordered import is_ordered
+from manager.orchestrator.quorum_rollout import QuorumRollout
 from manager.orchestrator.restart import is_filled
-from manager.orchestrator.rollout import OrderedRollout, QuorumRollout, Rollout, has_succeeded_after_pause
+from manager.orchestrator.rollout import OrderedRollout, Rollout, has_succeeded_after_pause
 from manager.orchestrator.sidecar_updates import include_sidecars
 from manager.orchestrator.slot_states import Phase, Trait
 from manager.orchestrator.update_status import (

@@ -55,7 +55,7 @@ services:
     shm_size: 256m
     depends_on:
       db-etcd: {condition: service_healthy}
-    healthcheck: {test: [CMD, db-health], interval: 5s, timeout: 5s}
+    healthcheck: {test: [CMD, db-health], interval: 10s, timeout: 5s, retries: 2}
     stop_grace_period: 2m
     deploy: *members
 
@@ -94,7 +94,7 @@ services:
     secrets: [*certificate]
     networks: [db-members]
     volumes: [db-etcd:/data]
-    healthcheck: {test: [CMD, etcdctl, endpoint, health], interval: 5s, timeout: 5s}
+    healthcheck: {test: [CMD, etcdctl, endpoint, health], interval: 10s, timeout: 5s, retries: 2}
     deploy: *members
 
   # Each job writes to a volume of another member, so they run on different nodes.

@@ -65,8 +65,7 @@ def test_dump_restores_the_rows_on_all_members(hosts: Cluster, site: Site) -> No
     key = site.upload()
     folder = dump(hosts, "shop_db-dump-1")
     site.members.query("TRUNCATE uploads; INSERT INTO uploads VALUES (gen_random_uuid(), 0)")
-    restore = f"pg_restore --clean --if-exists --single-transaction -d postgres {folder}/postgres.dump"
-    site.shell(f"pyswarm stack run db-dump-1 {restore}")
+    site.shell(f"pyswarm stack run db-dump-1 db-restore {folder}")
     assert site.members.query("SELECT id FROM uploads") == [key]
     site.check_uploads()
 

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from glob import glob
 from itertools import count, pairwise
 
 from tests.support.lab.cluster import Cluster, new_hosts
@@ -18,7 +19,9 @@ DATA = "/var/lib/postgresql/data"
 PASSWORD = "secret"
 TIMEOUT = 180.0
 """Seconds to wait for a database, which may have to be created or recovered first."""
-PSQL = ("psql", "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--set=ON_ERROR_STOP=1")
+_PROGRAM = max(glob("/usr/lib/postgresql/*/bin/psql"), default="psql")
+"""Debian's /usr/bin/psql is a wrapper in Perl, which takes most of the CPU time of a query."""
+PSQL = (_PROGRAM, "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--set=ON_ERROR_STOP=1")
 _ANSWER_SECONDS = 10.0
 """A writer connects again if it gets no response for this time."""
 _PAGES_PER_MB = 128

@@ -1,6 +1,7 @@
-"""Cron jobs, autoscaled services and sidecars in a browser, with a cluster in memory."""
+"""Cron jobs, autoscaled services, sidecars and quorums in a browser, with a cluster in memory."""
 
 import re
+from dataclasses import replace
 
 import pytest
 from playwright.async_api import Page, expect
@@ -19,6 +20,7 @@ from tests.support.memory.memory_workloads import (
     end_run,
     named,
 )
+from tests.unit.manager.workloads.test_quorum import database
 
 __all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
@@ -74,3 +76,17 @@ async def test_log_of_several_runs_is_in_the_order_of_time(page: Page, dashboard
         cluster.lines.append(LogLine(job.id, "", "removed", now - age * SECOND, data=f"{text}\n".encode()))
     await open_without_reload(page, "/service/dump/logs")
     await expect(page.locator(".log li .text")).to_have_text(["a", "b", "c", "d"])
+
+
+async def test_unhealthy_member_is_marked_and_does_not_count_for_the_quorum(page: Page, dashboard: Dashboard):
+    cluster = dashboard.cluster
+    for name in ("w8", "w9"):
+        await cluster.add_node(name)
+    await cluster.control.create_service(database(placement="pin"), b"db")
+    await open_without_reload(page, "/service/db")
+    await expect(page.locator(".heading")).to_contain_text("3 healthy, 2 needed")
+    task, *_ = cluster.store.tasks_of_service(named(cluster, "db").id)
+    await cluster.write(lambda tx: tx.update(replace(task, status=replace(task.status, err=MARKUP))))
+    await expect(page.locator(".heading")).to_contain_text("2 healthy, 2 needed")
+    await expect(page.locator("tbody tr", has_text="unhealthy")).to_contain_text(MARKUP)
+    await expect(page.locator(".problems")).to_contain_text("is not healthy, but keeps running")

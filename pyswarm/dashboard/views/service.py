@@ -2,6 +2,7 @@
 
 import shlex
 
+from core.settings import quorum
 from core.settings.labels import STACK
 from pyswarm.client.formatting import seconds_of
 from pyswarm.common import api
@@ -12,7 +13,7 @@ from pyswarm.dashboard.views.canary import canary_parts
 from pyswarm.dashboard.views.cron import cron_facts, runs_tables
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
-from pyswarm.dashboard.views.parts import Context, Page, View, age, cell, facts, link, missing, tabs
+from pyswarm.dashboard.views.parts import Cell, Context, Page, View, age, cell, facts, link, missing, tabs
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.problems import explanation_of, problem_parts
@@ -22,7 +23,7 @@ from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, sho
 from pyswarm.dashboard.views.settings import settings_table
 from pyswarm.dashboard.views.sidecars import sidecar_facts
 from pyswarm.dashboard.views.task_table import tasks_table
-from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_wanted, log_part, slots
+from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_running, is_unhealthy, is_wanted, log_part, slots
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
 TABS = {"": "Tasks", "logs": "Logs", "history": "History", "settings": "Settings", "placement": "Placement"}
@@ -71,6 +72,7 @@ def _facts(cluster: Cluster, service: api.Service) -> list[View]:
     row, stack = row_of(cluster, service), (service["Spec"].get("Labels") or {}).get(STACK, "")
     state = facts(**{"Last run" if is_between_runs(service) else "Running": show_count(row)})
     others = facts(
+        Quorum=_quorum(cluster, service),
         Image=image_of(service),
         Routes=route_links(routes_by_service(cluster).get(service["ID"], ())),
         Ports=service_ports(cluster, service),
@@ -79,6 +81,18 @@ def _facts(cluster: Cluster, service: api.Service) -> list[View]:
         Changed=age(seconds_of(service["UpdatedAt"])),
     )
     return [*state, *cron_facts(service), *autoscale_facts(service), *sidecar_facts(cluster, service), *others]
+
+
+def _quorum(cluster: Cluster, service: api.Service) -> Cell:
+    needed = quorum.FAMILY.valid(service["Spec"].get("Labels") or {})
+    if needed is None:
+        return ""
+    tasks = cluster.tasks_of.get(service["ID"], {}).values()
+    healthy = sum(is_running(cluster, task) and not is_unhealthy(task) for task in tasks)
+    text = f"{healthy} healthy, {needed.size} needed"
+    if healthy < needed.size:
+        return cell(text, tone="bad")
+    return cell(text, tone="good" if healthy > needed.size else "busy")
 
 
 def _tasks(context: Context, service: api.Service) -> list[View]:

@@ -13,6 +13,7 @@ from pyswarm.dashboard.views.tasks import (
     Slot,
     is_on_down_node,
     is_running,
+    is_unhealthy,
     is_wanted,
     name_of,
     node_name,
@@ -69,13 +70,16 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
 def show_state(cluster: Cluster, task: api.ShortTask) -> View:
     if is_on_down_node(cluster, task):
         return cell("node is down", tone="bad" if is_wanted(task) else "idle")
+    if is_unhealthy(task):
+        return cell("unhealthy", tone="bad")
     return cell(task["Status"]["State"] + (" (canary)" if task.get("Canary") else ""), tone=tone_of(task))
 
 
 def error_of(task: api.ShortTask) -> str:
-    """Return why the task has failed, was killed or waits; empty for a task that runs."""
+    """Return why the task has failed, was killed, waits or is unhealthy."""
     status = task["Status"]
-    return str(status.get("Err") or status.get("Warning", "")) if status["State"] != "running" else ""
+    warning = "" if status["State"] == "running" else status.get("Warning", "")
+    return status.get("Err") or warning
 
 
 def _show_error(slot: Slot) -> Cell:

@@ -40,6 +40,11 @@ def is_running(cluster: Cluster, task: api.ShortTask) -> bool:
     return is_wanted(task) and task["Status"]["State"] == "running" and not is_on_down_node(cluster, task)
 
 
+def is_unhealthy(task: api.ShortTask) -> bool:
+    """Return whether the task keeps running although its health check fails, as a member of a quorum does."""
+    return task["Status"]["State"] == "running" and bool(task["Status"].get("Err"))
+
+
 def is_on_down_node(cluster: Cluster, task: api.ShortTask) -> bool:
     """Return whether the task had not ended when its node went down."""
     node = cluster.nodes.get(task.get("NodeID", ""))

@@ -27,6 +27,8 @@ bootstrap: # read only at the first start; later, change the part `dcs` with `pa
     failsafe_mode: true # without etcd, the primary continues while it reaches all members
     postgresql:
       use_pg_rewind: true
+      # Patroni never repeats a failed rewind. So copy the primary, which has all acknowledged commits.
+      remove_data_directory_on_rewind_failure: true
       parameters:
         max_connections: 100
         # A rewound primary needs its successor's WAL from their last common checkpoint, which no slot keeps.

@@ -2,10 +2,12 @@
 
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 
 from tests.support.lab.cluster import Cluster
+from tests.support.lab.databases import TIMEOUT
 from tests.support.lab.failover import MARKS, NODES, OUTSIDE, Site, hosts, site, suspended
 from tests.support.lab.patroni import POSTGRES
 from tests.support.servers.receivers import Receiver, web_hook
@@ -15,6 +17,7 @@ pytestmark = MARKS
 
 __all__ = ["hosts", "site"]
 _LONG_REWIND = 180
+_REWIND = "FROM pg_stat_activity WHERE usename = 'rewinder' AND query LIKE '%pg_read_binary_file%'"
 
 
 @pytest.fixture
@@ -69,21 +72,38 @@ def test_commits_wait_while_no_replica_streams(site: Site) -> None:
     site.check_uploads()
 
 
-def test_long_rewind_is_not_interrupted(hosts: Cluster, site: Site) -> None:
-    site.members.fill(100)  # so that the rewind lasts long enough to be found
+@contextmanager
+def suspended_rewind(hosts: Cluster, site: Site, exit_code: int) -> Iterator[None]:
+    """Suspend a former primary's rewind during the block. The member must then rejoin, in the same container."""
+    members = site.members
+    members.query("DROP TABLE IF EXISTS filling")
+    members.fill(100)  # so that the rewind lasts long enough to be found
     old = hosts.host(site.wait_until_whole()["primary"])
     with site.visited("power cut of a primary with a commit of its own"):
         old.cut()
-        site.members.ask(old.name, "SET synchronous_commit = local; CREATE TABLE diverged ()")
+        members.ask(old.name, "SET synchronous_commit = local; CREATE TABLE diverged ()")
         old.cut_power()
-    with site.visited("long rewind"):
+    new = members.primary()
+    with site.visited(f"rewind with the exit code {exit_code}"):
         old.boot()
+        # An earlier suspension would exceed PostgreSQL's timeout for a login.
+        wait_for("the rewind copies files", lambda: members.ask(new, f"SELECT pid {_REWIND}"), TIMEOUT)
         with suspended(old, "pg_rewind -D"):
-            (container,) = site.members.containers(old.name)
-            time.sleep(_LONG_REWIND)
-            site.wait_for_healthy(2, (POSTGRES,))
+            (container,) = members.containers(old.name)
+            yield
         site.wait_until_whole()
-    assert site.members.containers(old.name) == [container]
-    assert b"pg_rewind exit code=0" in old.run("docker", "logs", container).stderr
-    assert site.members.ask(old.name, "SELECT to_regclass('diverged')") == ""
+    assert members.containers(old.name) == [container]
+    assert f"pg_rewind exit code={exit_code}" in old.run("docker", "logs", container).stderr.decode()
+    assert members.ask(old.name, "SELECT to_regclass('diverged')") == ""
     site.check_uploads()
+
+
+def test_long_rewind_is_not_interrupted(hosts: Cluster, site: Site) -> None:
+    with suspended_rewind(hosts, site, exit_code=0):
+        time.sleep(_LONG_REWIND)
+        site.wait_for_healthy(2, (POSTGRES,))
+
+
+def test_member_copies_the_primary_after_a_failed_rewind(hosts: Cluster, site: Site) -> None:
+    with suspended_rewind(hosts, site, exit_code=1):
+        site.members.query(f"SELECT pg_terminate_backend(pid, 5000) {_REWIND}")

@@ -124,7 +124,8 @@ class Members(Database):
                 sql = "SELECT sync_state, application_name FROM pg_stat_replication WHERE state = 'streaming'"
                 for row in self.ask(found["primary"], sql).splitlines():
                     role, name = row.split("|")
-                    found[role] = nodes[name]
+                    if name in nodes:  # pg_basebackup streams too
+                        found[role] = nodes[name]
                 if found.keys() == {"primary", "sync", "async"}:
                     return found
             return {}

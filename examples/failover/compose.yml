@@ -43,7 +43,7 @@ services:
   db-postgres:
     <<: *common
     hostname: "db-postgres-{{.Task.Slot}}"
-    command: [patroni, /etc/patroni.yml]
+    command: [db-patroni]
     environment:
       PATRONI_NAME: "db-postgres-{{.Task.Slot}}"
       PATRONI_RESTAPI_CONNECT_ADDRESS: "db-postgres-{{.Task.Slot}}:8008"
@@ -95,6 +95,7 @@ services:
     networks: [db-members]
     volumes: [db-etcd:/data]
     healthcheck: {test: [CMD, etcdctl, endpoint, health], interval: 10s, timeout: 5s, retries: 2}
+    stop_grace_period: 30s # etcd waits for Patroni's open requests
     deploy: *members
 
   # Each job writes to a volume of another member, so they run on different nodes.

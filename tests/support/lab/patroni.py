@@ -61,6 +61,15 @@ class Members(Database):
         """Return the nodes whose engines report a healthy container of the service."""
         return [node for node in self._servers if self.containers(node, service, health=["healthy"])]
 
+    def _passes_check(self, node: str, service: str) -> bool:
+        """Run the health check now. An engine knows that a new container is healthy only after a whole interval."""
+        for container in self.containers(node, service):
+            engine = self._engine(node)
+            _, *check = engine.request("GET", f"/containers/{container}/json")["Config"]["Healthcheck"]["Test"]
+            command = ["docker", f"--host=unix://{engine.socket}", "exec", container, *check]
+            return subprocess.run(command, capture_output=True).returncode == 0
+        return False
+
     @contextmanager
     def keeping_two_healthy(self) -> Iterator[None]:
         """Fail if PostgreSQL or etcd has fewer than two healthy members at any time during the block."""
@@ -70,6 +79,8 @@ class Members(Database):
             while not stopped.wait(0.5):
                 for service in (POSTGRES, ETCD):
                     nodes = self.healthy(service)
+                    if len(nodes) < 2:
+                        nodes = [node for node in self._servers if node in nodes or self._passes_check(node, service)]
                     assert len(nodes) >= 2, f"at {time.strftime('%X')}, {service} was healthy only on {nodes}"
 
         with ThreadPoolExecutor() as pool:

@@ -117,7 +117,8 @@ async def _findings(
     from pyswarm.tools.check.machine import container_finding, encryption_findings, quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
 
-    info = cast("api.Info", {} if engine is None else await engine_info(engine))
+    # The engine starts programs for this response, which wait for the disk after an installation.
+    info = cast("api.Info", {} if engine is None else await engine_info(engine, seconds=30))
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
     peer = parse_host_port(remote, manager_port) if remote else None
     vxlan = Port("UDP", data_path_port or udp_port)

@@ -76,7 +76,7 @@ async def local_containers(request: web.Request, cluster_network: str) -> dict[s
     return None
 
 
-async def read_engine(request: web.Request, path: str) -> Any:
+async def read_engine(request: web.Request, path: str, has_timeout: bool = True) -> Any:
     """Return the engine's response to GET `path`.
 
     Return None if the engine has no such object or does not respond, or if the caller may not use it.
@@ -86,7 +86,7 @@ async def read_engine(request: web.Request, path: str) -> Any:
         return None
     try:
         async with (
-            asyncio.timeout(_TIMEOUT),
+            asyncio.timeout(_TIMEOUT if has_timeout else None),
             engine.request("GET", path, request.match_info.get("version")) as engine_response,
         ):
             found = await engine_response.json()

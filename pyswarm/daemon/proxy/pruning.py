@@ -22,7 +22,7 @@ from pyswarm.daemon.http.request import (
 from pyswarm.daemon.proxy.engine_networks import PREDEFINED
 from pyswarm.daemon.proxy.handlers import proxy_request
 from pyswarm.daemon.proxy.prune_filter import PruneFilter
-from pyswarm.daemon.proxy.swarm_objects import is_swarm_container
+from pyswarm.daemon.proxy.swarm_objects import is_beside_swarm, is_swarm_container
 from worker.network.engine import LABEL
 
 _STOPPED = {"all": 1, "size": 1, "filters": json.dumps({"status": ["created", "exited", "dead"]})}
@@ -52,7 +52,7 @@ async def prune_networks(request: web.Request, wanted: PruneFilter) -> list[str]
 
 async def prune_containers(request: web.Request) -> web.StreamResponse:
     """Remove the stopped containers, except Swarm's."""
-    if not engine_swarm.is_active(await node_of(request).engine_info()):
+    if not await is_beside_swarm(request):
         return await proxy_request(request)
     wanted = PruneFilter(filters(request))
     deleted = [

@@ -57,9 +57,14 @@ async def refuse_swarm_container(request: web.Request, ref: str) -> None:
         raise ApiError(403, f"container {ref} belongs to Docker Swarm, and {_only_there(request)}")
 
 
+async def is_beside_swarm(request: web.Request) -> bool:
+    """Ask the engine before a prune. After a timeout, the prune would delete Swarm's objects on a busy node."""
+    return engine_swarm.is_active(await read_engine(request, "/info", has_timeout=False) or {})
+
+
 async def refuse_volume_prune(request: web.Request) -> None:
     """Raise FailedPrecondition beside Swarm. No container may use the volume of a service that is stopped or moving."""
-    if engine_swarm.is_active(await node_of(request).engine_info()):
+    if await is_beside_swarm(request):
         raise FailedPrecondition(
             "no volume was removed: this node is also part of a Docker Swarm, whose services may need volumes that no "
             "container uses now. Remove volumes by name, or prune them after `pyswarm migrate finish`"

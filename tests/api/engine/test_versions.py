@@ -3,6 +3,7 @@
 import pytest
 
 from pyswarm.daemon.node_api import InitRequest
+from pyswarm.daemon.proxy import engine_networks
 
 
 @pytest.fixture
@@ -86,4 +87,12 @@ async def test_volume_prune_is_refused_with_an_old_engine(session, engine):
     async with session.post("http://docker/v1.46/volumes/prune") as response:
         assert response.status == 400
         assert "no volume was removed" in (await response.json())["message"]
-    assert engine.asked == []
+    assert "prune" not in str(engine.asked)
+
+
+async def test_volume_prune_is_refused_beside_swarm_also_if_the_engine_is_slow(session, engine, monkeypatch):
+    monkeypatch.setattr(engine_networks, "_TIMEOUT", 0)
+    engine.responses = {"/info": {"Swarm": {"LocalNodeState": "active"}}}
+    async with session.post("http://docker/v1.46/volumes/prune") as response:
+        assert "part of a Docker Swarm" in (await response.json())["message"]
+    assert "prune" not in str(engine.asked)

@@ -30,6 +30,7 @@ services:
     configs: [{source: db-haproxy, target: /etc/haproxy.cfg}]
     secrets: [db-password, *certificate]
     networks: [default, db-members]
+    expose: [5432]
     depends_on:
       db-postgres: {condition: service_healthy}
     healthcheck: # the retries outlast a failover
@@ -126,6 +127,6 @@ configs:
   db-haproxy: {file: haproxy.cfg}
   db-patroni: {file: patroni.yml}
 
-secrets:
-  db-password: {external: true, name: "${COMPOSE_PROJECT_NAME:?}_db-password"}
+secrets: # not STACK_db-password, which may exist already, with the password of an ordinary user
+  db-password: {external: true, name: "${COMPOSE_PROJECT_NAME:?}_db-superuser"}
   db-certificate: {external: true, name: "${COMPOSE_PROJECT_NAME:?}_db-certificate"}

@@ -163,7 +163,7 @@ FILTERS = (
         concerns=lambda wanted: bool(wanted.member_nodes),
         accepts=lambda wanted, node: node.id not in wanted.member_nodes,
         objection="another member of the service on {nodes}",
-        advise=lambda wanted, node: iter(["has another member, and a service with a quorum needs a node for each"]),
+        advise=lambda wanted, node: iter(["has a member, and a service with a quorum needs a node for each"]),
     ),
     Filter(
         name="host ports",

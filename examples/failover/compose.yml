@@ -97,6 +97,8 @@ services:
     networks: [db-members]
     volumes: [db-etcd:/data]
     healthcheck: {test: [CMD, etcdctl, endpoint, health], interval: 10s, timeout: 5s, retries: 2}
+    # A drain also stops the node's Patroni, which tries only one etcd member to give up its lease.
+    pre_stop: [{command: [sleep, "15"]}]
     stop_grace_period: 30s # etcd waits for Patroni's open requests
     deploy: *members
 

@@ -40,7 +40,6 @@ services:
     deploy:
       replicas: 2
       placement: {max_replicas_per_node: 1}
-      update_config: {order: stop-first} # the other proxy serves meanwhile
 
   db-postgres:
     <<: *common

@@ -56,6 +56,7 @@ RUNS = {
     "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over",
     "volumes": "volumes --link 1000",
     "pauses": "pauses",
+    "failover": "failover --rounds 2",
     "stacks": "stacks",
     "images": "images",
     "releases": "releases",

@@ -8,7 +8,7 @@ Run it with `python -m benchmarks.failover`, as root. Each way gets three new ho
 
 A client inserts two rows a second, each on a new connection to a host that stays on. An outage is the longest time
 between two acknowledgements. `primary`, `sync` and `async` are power cuts of the member with this role, and `switch` is
-`patronictl switchover`. `promotion_s` is the time from the primary's power cut until its successor is promoted.
+SIGTERM to the primary, as in a drain or an update. `promotion_s` is the time until its successor is promoted.
 pgbench inserts one row in each transaction. Memory is the PSS of the idle containers on the host that needs most.
 """
 
@@ -154,18 +154,16 @@ def outage(hosts: Cluster, folder: Path, event: str) -> dict[str, float]:
         writes.wait_until_steady()
         began = time.time()
         if event == "switch":
-            switch = ("patronictl", "switchover", "--force", f"--candidate={members.name(roles['sync'])}")
-            host.run("docker", "exec", *members.containers(host.name), *switch)
+            host.run("docker", "exec", *members.containers(host.name), "sh", "-c", "kill 1")
         else:
             host.cut_power()
         time.sleep(30)  # a later gap counts too, as when the primary fails to renew its lease
         writes.wait_until_steady()
     figures = {f"{event}_s": writes.longest_outage()}
-    if event == "primary":
-        figures["promotion_s"] = members.promotion_after(timeline) - began
+    if event in ("primary", "switch"):
+        figures[f"{event}_promotion_s"] = members.promotion_after(timeline) - began
     report_progress(f"{time.strftime('%X')} {figures}; {writes.summary()}")
-    if event != "switch":
-        host.boot()
+    host.boot()
     return figures
 
 
@@ -174,7 +172,7 @@ def measure(hosts: Cluster, folder: Path, rounds: int) -> dict[str, Any]:
     results = {"memory_mb": max(map(memory_mb, hosts.hosts)), **commits(connection(hosts.host("m1"), folder), rounds)}
     report_progress(str(results))
     figures = defaultdict(list)
-    for event in ("primary", "sync", "async", "switch") * rounds:
+    for event in ("switch", "primary", "sync", "async") * rounds:
         for name, figure in outage(hosts, folder, event).items():
             figures[name].append(figure)
     return results | {name: summary(values) for name, values in figures.items()}

@@ -1,5 +1,6 @@
 """Planned work on examples/failover-app keeps two healthy members, or is refused."""
 
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.failover import MARKS, NODES, Site, site, three_hosts
 from tests.support.lab.patroni import ETCD, POSTGRES
+from tests.support.waiting import wait_for
 
 pytestmark = MARKS
 
@@ -33,6 +35,30 @@ def test_update_and_rollback_replace_all_members_and_keep_two_healthy(site: Site
         assert before.isdisjoint(containers(site, POSTGRES, ETCD))
         site.check_uploads()
     site.restore_files()
+
+
+def test_primary_reaches_replicas_that_have_new_addresses(hosts: Cluster, site: Site) -> None:
+    members = site.members
+
+    def run(node: str, *command: str) -> str:
+        return hosts.host(node).run("docker", "exec", *members.containers(node), *command).stdout.decode()
+
+    def switch_over() -> None:
+        members.roles()
+        time.sleep(6)  # Patroni stores the roles in its next cycles
+        roles = members.roles()
+        candidate = f"--candidate={members.name(roles['sync'])}"
+        assert "Successfully" in run(roles["primary"], "patronictl", "switchover", "--force", candidate)
+
+    def restart(node: str) -> None:
+        old = members.containers(node)
+        run(node, "sh", "-c", "kill 1")
+        wait_for("the member has stopped", lambda: members.containers(node) != old)
+
+    switch_over()  # the new primary looks up the others' addresses
+    for node in set(NODES) - {members.roles()["primary"]}:
+        restart(node)
+    switch_over()
 
 
 class TestWithOneNodeOff:

@@ -175,6 +175,7 @@ def measure(hosts: Cluster, folder: Path, rounds: int) -> dict[str, Any]:
     for event in ("switch", "primary", "sync", "async") * rounds:
         for name, figure in outage(hosts, folder, event).items():
             figures[name].append(figure)
+    members_of(hosts).roles()  # the last host is still starting
     return results | {name: summary(values) for name, values in figures.items()}
 
 

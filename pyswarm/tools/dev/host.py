@@ -146,7 +146,8 @@ class Host:
         log = self.disk / "dockerd.log"
 
         def answers() -> bool:
-            runs = any(command.startswith("dockerd") for command in self.processes().values())
+            # A process has no command line until the kernel has loaded its program.
+            runs = any(not command or command.startswith("dockerd") for command in self.processes().values())
             if self.run("docker", "version", check=False).returncode == 0:
                 return True
             if not runs:

@@ -30,6 +30,8 @@ class Cluster:
     """The statuses that the managers compute, by the service's ID."""
     responses: dict[str, object] = field(default_factory=dict)
     """Answers of the API that only some pages need, by the path of the call."""
+    failures: dict[str, str] = field(default_factory=dict)
+    """Why the last of these calls has failed, by its path."""
     digests: dict[str, str] = field(default_factory=dict)
     """Maps a service's image, with its tag and digest, to the digest that the tag has in its registry now."""
     own_id: str = ""

@@ -3,22 +3,24 @@
 import asyncio
 import time
 from collections.abc import Callable, Collection
-from contextlib import suppress
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import ApiPath
+from pyswarm.client.errors import reason_in
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 
 _FRESH_SECONDS = 3.0
 """Answers are not read again during this time, nor during a multiple of the time that the last call took."""
+_COSTLY = {"/pyswarm/audit": 20.0}
+"""Replaces `_FRESH_SECONDS` for the paths that begin like this. Each time must be well below `_KEPT_SECONDS`."""
 _PAUSE_FACTOR = 4
 _KEPT_SECONDS = 60.0
 """Answers that no page has needed for this time are forgotten."""
 
 
 class Responses:
-    """Updates the field `answers` of `cluster`, and calls `announce` after each change."""
+    """Updates the fields `responses` and `failures` of `cluster`, and calls `announce` after each change."""
 
     def __init__(self, daemon: Daemon, cluster: Cluster, announce: Callable[[], None]) -> None:
         self._daemon = daemon
@@ -33,9 +35,10 @@ class Responses:
         for path in [path for path, (at, call) in self._readings.items() if call.done() and now - at > _KEPT_SECONDS]:
             del self._readings[path]
             self._cluster.responses.pop(path, None)
+            self._cluster.failures.pop(path, None)
         for path in paths:
             at, call = self._readings.get(path, (0.0, None))
-            if call is None or (call.done() and now - at >= max(_FRESH_SECONDS, _PAUSE_FACTOR * call.result())):
+            if call is None or (call.done() and now - at >= max(_fresh_seconds(path), _PAUSE_FACTOR * call.result())):
                 self._readings[path] = now, asyncio.create_task(self._read(path))
 
     async def read(self, paths: Collection[str]) -> None:
@@ -51,9 +54,17 @@ class Responses:
 
     async def _read(self, path: str) -> float:
         begin = time.monotonic()
-        with suppress(PyswarmError):
-            response = await self._daemon.get(ApiPath[object](path))
-            if response != self._cluster.responses.get(path):
-                self._cluster.responses[path] = response
-                self._announce()
+        responses, failures = self._cluster.responses, self._cluster.failures
+        before = responses.get(path), failures.get(path)
+        try:
+            responses[path] = await self._daemon.get(ApiPath[object](path))
+            failures.pop(path, None)
+        except PyswarmError as error:
+            failures[path] = reason_in(error)
+        if (responses.get(path), failures.get(path)) != before:
+            self._announce()
         return time.monotonic() - begin
+
+
+def _fresh_seconds(path: str) -> float:
+    return next((seconds for start, seconds in _COSTLY.items() if path.startswith(start)), _FRESH_SECONDS)

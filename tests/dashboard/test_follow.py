@@ -12,6 +12,9 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.logs import read_log
+from pyswarm.dashboard.responses import Responses
+from pyswarm.dashboard.views.history import history_of
+from pyswarm.dashboard.views.parts import unread
 from tests.dashboard.dashboards import run_dashboard
 from tests.support.waiting import eventually
 
@@ -34,6 +37,21 @@ async def test_follower_knows_the_age_of_its_data_and_its_node(tmp_path: Path, m
         async with follower.watching():
             await eventually("the data is current", is_current)
         await follower.stop()
+        await daemon.close()
+
+
+async def test_failed_read_is_shown_until_one_succeeds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("pyswarm.dashboard.responses._FRESH_SECONDS", 0)
+    monkeypatch.setattr("pyswarm.dashboard.responses._PAUSE_FACTOR", 0)
+    async with run_dashboard(tmp_path) as dashboard:
+        daemon, cluster, path = Daemon(str(dashboard.path)), Cluster(), history_of("web")
+        responses = Responses(daemon, cluster, lambda: None)
+        await responses.read([path])
+        assert "web not found" in unread(cluster, path)["text"]
+        await dashboard.cluster.run("web")
+        await responses.read([path])
+        assert "Events" in cluster.response(path)
+        assert cluster.failures == {}
         await daemon.close()
 
 

@@ -111,6 +111,13 @@ def missing(noun: str, name: str) -> View:
     }
 
 
+def unread(cluster: Cluster, path: str) -> View:
+    """Return the part that replaces a missing response to GET `path`: the call's error, if it has failed."""
+    if reason := cluster.failures.get(path):
+        return {"kind": "text", "tone": "bad", "text": f"This cannot be read: {reason}"}
+    return {"kind": "loading"}
+
+
 def table(
     page: Page,
     columns: Sequence[Column[T]],

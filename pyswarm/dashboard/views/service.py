@@ -13,7 +13,7 @@ from pyswarm.dashboard.views.canary import canary_parts
 from pyswarm.dashboard.views.cron import cron_facts, runs_tables
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
-from pyswarm.dashboard.views.parts import Cell, Context, Page, View, age, cell, facts, link, missing, tabs
+from pyswarm.dashboard.views.parts import Cell, Context, Page, View, age, cell, facts, link, missing, tabs, unread
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.problems import explanation_of, problem_parts
@@ -27,7 +27,6 @@ from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_running, is_
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
 TABS = {"": "Tasks", "logs": "Logs", "history": "History", "settings": "Settings", "placement": "Placement"}
-_LOADING: View = {"kind": "loading"}
 
 
 def find_service(cluster: Cluster, page: Page) -> api.Service | None:
@@ -131,13 +130,17 @@ def _settings(context: Context, service: api.Service) -> list[View]:
 
 
 def _placement(context: Context, service: api.Service) -> list[View]:
-    explanation = context.cluster.response(explanation_of(service["ID"]))
+    path = explanation_of(service["ID"])
+    explanation = context.cluster.response(path)
     if explanation is None:
-        return [_LOADING]
+        return [unread(context.cluster, path)]
     texts = [with_commands(text) for text in (explanation["Message"], *explanation.get("Volumes", ()))]
     return [*({"kind": "text", **text} for text in texts), placement_table(context, explanation)]
 
 
 def _history(context: Context, service: api.Service) -> list[View]:
-    response = context.cluster.response(history_of(service["ID"]))
-    return [_LOADING] if response is None else [events_table(context, response["Events"], "Last hour")]
+    path = history_of(service["ID"])
+    response = context.cluster.response(path)
+    if response is None:
+        return [unread(context.cluster, path)]
+    return [events_table(context, response["Events"], "Last hour")]

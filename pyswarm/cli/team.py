@@ -121,7 +121,11 @@ def create(client: Client, /, name: str, **given: _Given) -> None:
         print_text(f"Its tasks may run on managers. If the cluster has workers, run `{advice}`.", err=True)
 
 
-@command("update", "Change a team. The flags of lists add items. Running tasks keep their limits.")
+@command(
+    "update",
+    "Change a team. The flags of lists add items. Running tasks keep their limits. Taking away a stack, domain, port "
+    "or exception ends the running commands of the team's users.",
+)
 @click.argument("name", metavar="TEAM", shell_complete=_complete)
 @click.pass_obj
 def update(client: Client, /, name: str, **given: _Given) -> None:

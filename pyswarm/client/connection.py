@@ -6,9 +6,9 @@ import math
 import os
 import socket
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from io import BufferedReader, BytesIO
-from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, Protocol, TypeVar, overload, runtime_checkable
 from urllib.parse import quote, urlencode
 
 from core.docker.log_frames import END_MARKS_HEADER
@@ -46,6 +46,11 @@ class ApiPath(str, Generic[T_co]):
     """A path of the API with the shape of its response, such as `ApiPath[api.Router]("/pyswarm/router")`."""
 
     __slots__ = ()
+
+
+@runtime_checkable
+class _TunnelWithRights(Protocol):
+    def new_loss(self) -> str: ...
 
 
 class Client:
@@ -133,6 +138,21 @@ class Client:
         if self._tunnel is not None:
             self._tunnel.close()
 
+    def why_closed(self) -> str:
+        """Return a sentence if the gateway has closed connections because the user has lost a right; else nothing."""
+        loss = self._tunnel.new_loss() if isinstance(self._tunnel, _TunnelWithRights) else ""
+        return loss and f"The gateway has closed your connections, because {loss}."
+
+    @contextmanager
+    def explaining_cuts(self) -> Iterator[None]:
+        """Add `why_closed` to the error Unavailable, which the block raises if its stream is cut."""
+        try:
+            yield
+        except Unavailable as error:
+            if reason := self.why_closed():
+                raise ConnectionLost(f"{error.message}\n{reason}") from None
+            raise
+
     def is_up(self) -> bool:
         try:
             self.get("/_ping", parse=False)
@@ -210,7 +230,8 @@ class Client:
 
     def put(self, path: str, chunks: Iterable[bytes], headers: Mapping[str, str], query: Query = None) -> None:
         """Send `chunks` as the body of a PUT request."""
-        self._read("PUT", path, query, chunks, headers, Effect.UPLOAD)
+        with self.explaining_cuts():
+            self._read("PUT", path, query, chunks, headers, Effect.UPLOAD)
 
     def upload(self, path: str, file: BinaryIO, query: Mapping[str, object], headers: Mapping[str, str]) -> object:
         return self._parsed(self._read("POST", path, query, file, headers, Effect.UPLOAD))
@@ -225,7 +246,7 @@ class Client:
         return self._parts_of(self._send(method, path, query, *_encoded(body, headers), effect))
 
     def _parts_of(self, response: http.client.HTTPResponse) -> Parts:
-        with response:
+        with self.explaining_cuts(), response:
             while chunk := self._do(lambda: response.read1(_CHUNK)):
                 yield chunk
 

@@ -20,6 +20,8 @@ PROTOCOL = "pyswarm"
 """The header `Upgrade` of a client's connection."""
 ADDRESS_HEADER = "Pyswarm-Client-Address"
 """The gateway sets it in the requests with which clients log in."""
+LIMITED_HEADER = "Pyswarm-Client-Limited"
+"""The gateway adds it after too many failed logins from that address. A further failure gets no audit line."""
 INVITATION = "psi_"
 """The prefix of an invitation."""
 TOKEN = "pst_"  # noqa: S105 - only a prefix
@@ -96,7 +98,7 @@ def keep_alive(connection: socket.socket) -> None:
 async def exchange(connection: Connection, call: str, headers: str, body: bytes = b"") -> bytes:
     """Make one HTTP call, such as `GET /`, and return the body of the response. The connection stays open.
 
-    After a failure, close it. Raise Unauthenticated for the status 401, Unavailable for other errors, and OSError.
+    After a failure, close it. Raise Unauthenticated for a refused login, Unavailable for other errors, and OSError.
     """
     reader, writer = connection
     try:
@@ -116,10 +118,11 @@ async def _read_response(reader: asyncio.StreamReader) -> bytes:
         body = await reader.readexactly(int(head["length"] or 0))
         if status < 400:
             return body
-        message = str(json.loads(body)["message"])
+        refusal = json.loads(body)
+        message = str(refusal["message"])
     except (EOFError, asyncio.LimitOverrunError, ValueError, LookupError, TypeError):
         raise ConnectionError("the response is not that of a gateway") from None
-    if status == 401:
+    if status == 401 or refusal.get("code") == Unauthenticated.code:
         raise Unauthenticated(message)
     raise Unavailable(message)
 

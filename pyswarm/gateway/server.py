@@ -17,7 +17,7 @@ from identity.tls import load_certificate
 from pyswarm.common.gateway import INTERNAL_NAME, PROTOCOL, join, keep_alive
 from pyswarm.common.http import JSON, HideRequests, json_response
 from pyswarm.dashboard.hosted import add_dashboard
-from pyswarm.gateway.daemon import Daemon
+from pyswarm.gateway.daemon import Daemon, RepeatedFailure
 from pyswarm.gateway.limits import MOST_CONNECTIONS, MOST_PER_ADDRESS, address_of, source_of
 
 MAX_BODY = 1 << 16
@@ -145,7 +145,7 @@ class Server:
         try:
             return await handler(request)
         except PyswarmError as error:
-            return json_response({"message": error.message}, _status_of(error))
+            return json_response({"message": error.message, "code": error.code}, _status_of(error))
 
     async def _connect(self, request: web.Request) -> web.StreamResponse:
         """Log in with the request's token, and join the connection with one to the daemon."""
@@ -176,10 +176,10 @@ def _client_address(request: web.Request) -> str:
 
 
 def _status_of(error: PyswarmError) -> int:
+    if isinstance(error, ResourceExhausted | RepeatedFailure):
+        return 429
     if isinstance(error, Unauthenticated):
         return 401
-    if isinstance(error, ResourceExhausted):
-        return 429
     return 503
 
 

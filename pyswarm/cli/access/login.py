@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 
 import click
 
@@ -16,6 +17,7 @@ from pyswarm.client.connection import Client
 from pyswarm.client.contexts import Contexts
 from pyswarm.client.formatting import local_time
 from pyswarm.client.inputs.files import read_all
+from pyswarm.client.time_limit import PROBE_INTERVAL
 from pyswarm.common import api
 
 
@@ -95,5 +97,10 @@ def connect(client: Client, words: tuple[str, ...]) -> int:
         raise FailedPrecondition(f"cannot run {words[0]}: {error.strerror}") from None
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal also sends it to the command
     signal.signal(signal.SIGTERM, lambda *_: process.terminate())
-    code = process.wait()
+    while process.returncode is None:
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(PROBE_INTERVAL)
+        if reason := client.why_closed():  # other tools cannot ask for it
+            print_text(reason, err=True)
+    code = process.returncode
     return code if code >= 0 else 128 - code  # as a shell reports a signal

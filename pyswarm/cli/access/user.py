@@ -148,7 +148,7 @@ def revoke(client: Client, name: str, token_id: str | None) -> None:
     _print_with_note(name, note)
 
 
-@command("update", "Change a user. Connections with the former grants end.")
+@command("update", "Change a user. If a role is taken away, the user's connections end.")
 @_name
 @click.option("--grant-add", metavar="ROLE", multiple=True, help=_GRANT)
 @click.option("--grant-rm", metavar="ROLE", multiple=True, help="Take a role away.")

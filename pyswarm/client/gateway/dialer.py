@@ -15,6 +15,7 @@ from pyswarm.common import api
 from pyswarm.common.gateway import INTERNAL_NAME, PROTOCOL, Link, digest_of, exchange, keep_alive
 
 _LOGIN_TIMEOUT = 30.0
+_REASON_TIMEOUT = 3.0
 _PROBE_PAUSE = 0.5
 _HEAD_START = 0.25
 """Seconds before the next address is tried too."""
@@ -53,6 +54,8 @@ class Dialer:
         """How often another address has become the first."""
         self._head_start = _HEAD_START
         self._context: ssl.SSLContext | None = None
+        self._refusals: dict[str, str] = {}
+        """The errors for the headers of refused logins. An ended token never works again, so it is sent only once."""
 
     async def log_in(self, timeout: float = SILENCE) -> LoggedIn:
         """Return a connection with the link's token. Each address has `timeout` seconds."""
@@ -79,6 +82,18 @@ class Dialer:
                 _close(response.connection)
                 return False
         return True
+
+    async def lost_rights(self) -> str:
+        """Return the right for whose loss the present manager has closed connections; empty if it names none."""
+        try:
+            response = await self._call(self.addresses[0], _CONNECT, self._login_headers(), _REASON_TIMEOUT)
+        except Unauthenticated as error:
+            return error.message
+        except (PyswarmError, OSError):
+            return ""
+        _close(response.connection)
+        login: api.Login = json.loads(response.body)
+        return login.get("LostRights", "")
 
     def avoid(self, address: str) -> None:
         """Try this address last from now on."""
@@ -139,12 +154,18 @@ class Dialer:
         self._head_start = _OWN_HEAD_START
 
     async def _call(self, address: str, call: str, headers: str, timeout: float) -> _Response:
+        if headers in self._refusals:
+            raise Unauthenticated(self._refusals[headers])
         async with asyncio.timeout(timeout):
             if self._context is None:
                 root = self.root or await self._fetch_root(address)
                 self._context = _trusting(root)
             connection = await self._connect(address, self._context)
-            body = await exchange(connection, call, headers)
+            try:
+                body = await exchange(connection, call, headers)
+            except Unauthenticated as error:
+                self._refusals[headers] = error.message
+                raise
             return _Response(connection, body, address)
 
     async def _fetch_root(self, address: str) -> str:

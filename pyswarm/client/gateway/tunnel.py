@@ -56,6 +56,7 @@ class GatewayTunnel:
         self._serving: set[asyncio.Task[None]] = set()
         self._open: dict[str, set[asyncio.StreamWriter]] = {}
         """The connections to each address that is being watched."""
+        self._known_loss = ""
 
     @property
     def switches(self) -> int:
@@ -78,6 +79,7 @@ class GatewayTunnel:
                 timeout = min(self.limit.seconds_left(monotonic()), SILENCE)
                 first = self._run(self._dialer.log_in(timeout))
                 self._login = first.login
+                self._known_loss = first.login.get("LostRights", "")
                 self._folder = private_folder()
                 path = _socket_in(self._folder)
                 self._server = self._run(self._listen(path, spare=[first]))
@@ -98,6 +100,15 @@ class GatewayTunnel:
                 self._idle.append(connection)
             else:
                 connection.close()
+
+    def new_loss(self) -> str:
+        """Ask the manager which right the user has lost since the login. Each loss is returned only once."""
+        with self._lock:
+            if self._folder is None:
+                return ""
+            known = self._known_loss
+            self._known_loss = self._run(self._dialer.lost_rights())
+            return "" if self._known_loss == known else self._known_loss
 
     def check_manager(self) -> None:
         """Close the kept connections. A new one leads to a manager that has a quorum."""

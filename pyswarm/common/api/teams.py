@@ -65,6 +65,8 @@ class Login(TypedDict):
     ExpiresAt: str
     Managers: list[str]
     Token: NotRequired[str]
+    LostRights: NotRequired[str]
+    """Why this manager has closed connections with the token in the last minute."""
 
 
 class Gateway(TypedDict):

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import replace
 from time import monotonic, time_ns
+from typing import NamedTuple
 
 from aiohttp import web
 
@@ -12,11 +13,12 @@ from core.errors import PyswarmError, Unauthenticated
 from core.model import Token, TokenChange, User
 from manager.queries.teams import gateway_of
 from manager.state.store import View
-from manager.teams.rights import rights_of
+from manager.teams.rights import losses, rights_of
 from manager.teams.users import ID_LENGTH, TOKEN_LIFETIME, InvalidToken, digest_of, find_token
 from pyswarm.common import api
 from pyswarm.common.gateway import ADDRESS_HEADER
 from pyswarm.common.http import json_response, read_body
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.handlers.gateway import link_of
 from pyswarm.daemon.api.handlers.tokens import issue_link, new_token
 from pyswarm.daemon.http.caller import CALLER, LOGIN, Caller
@@ -30,6 +32,19 @@ CHECK_SECONDS = 0.5
 NO_LEADER_SECONDS = 5.0
 """A manager that is cut off would miss a revocation, so it closes all connections after this time."""
 _OWN_INVITATION = 600 * SECOND
+_REASON_SECONDS = 60.0
+"""How long a client can ask why its connections were closed."""
+
+
+class _Session(NamedTuple):
+    caller: Caller
+    follows_state: bool
+    """Whether the client keeps a copy of all that the user sees. It must begin again even if the rights grow."""
+
+
+class _Loss(NamedTuple):
+    reason: str
+    forget_at: float
 
 
 class Sessions:
@@ -37,13 +52,15 @@ class Sessions:
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
-        self._callers: dict[asyncio.Transport, Caller] = {}
+        self._sessions: dict[asyncio.Transport, _Session] = {}
+        self._losses: dict[str, _Loss] = {}
+        """The keys are the digests of tokens."""
 
     def caller_of(self, request: web.Request) -> Caller | None:
         """Return the user of the request's connection, if any. Raises Unauthenticated if its token has ended."""
-        if request.transport is None or request.transport not in self._callers:
+        if request.transport is None or request.transport not in self._sessions:
             return None
-        caller = self._current(self._callers[request.transport])
+        caller = self._current(self._sessions[request.transport].caller)
         if caller is None:
             raise InvalidToken
         self.bind(request, caller)
@@ -51,33 +68,51 @@ class Sessions:
 
     def bind(self, request: web.Request, caller: Caller) -> None:
         if request.transport is not None:
-            self._callers[request.transport] = caller
+            self._sessions[request.transport] = _Session(caller, request.path.endswith("/pyswarm/watch"))
 
     def unbind(self, request: web.Request) -> None:
         """Let the connection end after the response to this request."""
         request.protocol.close()
         if request.transport is not None:
-            self._callers.pop(request.transport, None)
+            self._sessions.pop(request.transport, None)
+
+    def lost_rights(self, token: Token) -> str:
+        """Return the loss for which connections with the token were closed recently; empty if there is none."""
+        loss = self._losses.get(token.digest)
+        return loss.reason if loss else ""
 
     async def watch(self) -> None:
-        """Close the connections of ended tokens and changed rights, until cancelled. This also ends their streams."""
+        """Close the connections of ended tokens and reduced rights, until cancelled. This also ends their streams."""
         unconfirmed = 0.0
         while True:
             start = monotonic()
             await asyncio.sleep(CHECK_SECONDS)
             with suppress(PyswarmError, TimeoutError):
                 async with asyncio.timeout(2 * CHECK_SECONDS):
-                    if self._callers:
+                    if self._sessions:
                         await self._node.control().read_state()
                 unconfirmed = 0.0
                 start = monotonic()
             # A stall of this process is no sign that it is cut off.
             unconfirmed += min(monotonic() - start, 3 * CHECK_SECONDS)
             is_cut_off = unconfirmed > NO_LEADER_SECONDS
-            for transport, caller in tuple(self._callers.items()):
-                if is_cut_off or transport.is_closing() or self._current(caller) != caller:
-                    del self._callers[transport]
+            self._losses = {key: loss for key, loss in self._losses.items() if monotonic() < loss.forget_at}
+            for transport in tuple(self._sessions):
+                if is_cut_off or transport.is_closing() or not self._refresh(transport):
+                    del self._sessions[transport]
                     transport.abort()
+
+    def _refresh(self, transport: asyncio.Transport) -> bool:
+        """Give the connection its user's present rights, and return whether it may stay open."""
+        former, follows_state = self._sessions[transport]
+        caller = self._current(former)
+        if caller is None:
+            return False
+        if reason := next(losses(former.rights, caller.rights), ""):
+            self._losses[caller.token.digest] = _Loss(reason, monotonic() + _REASON_SECONDS)
+            return False
+        self._sessions[transport] = _Session(caller, follows_state)
+        return caller == former or not follows_state
 
     def _current(self, caller: Caller) -> Caller | None:
         """Return the caller with its present rights, or None if its token has ended."""
@@ -101,7 +136,8 @@ async def log_in(request: web.Request) -> web.Response:
     user, token = find_token(view, digest_of(secret), time_ns())
     caller = _caller(request, view, user, token)
     request.app[SESSIONS].bind(request, caller)
-    return json_response(_show(view, caller))
+    lost = request.app[SESSIONS].lost_rights(token)
+    return json_response({**_show(view, caller), **omit_zero(LostRights=lost)})
 
 
 async def accept_invitation(request: web.Request) -> web.Response:

@@ -32,7 +32,7 @@ from manager.routing.settings import router_of
 from manager.state.store import STORED, View, lookup
 from manager.teams.users import ID_LENGTH
 from pyswarm.common import api
-from pyswarm.common.gateway import ADDRESS_HEADER
+from pyswarm.common.gateway import ADDRESS_HEADER, LIMITED_HEADER
 from pyswarm.common.http import read_body
 from pyswarm.daemon.api.audited_calls import call_of, changed_fields
 from pyswarm.daemon.api.endpoints import CANCELLED_WITH_CLIENT, ROUTER
@@ -118,6 +118,8 @@ class AuditedRequest:
             entry.name = (body.child("Spec") or body).text("Path" if call.noun == "paths" else "Name")
 
     def _has_line(self, status: int) -> bool:
+        if self._call.noun == "login" and status >= 400 and LIMITED_HEADER in self._request.headers:
+            return False  # one address must not push the other refusals out of the files
         if status in (401, 403):
             return self._is_on
         return self._call.is_recorded and not self._is_dry_run and (self._is_on or status < 400)

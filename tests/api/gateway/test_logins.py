@@ -3,6 +3,7 @@
 import asyncio
 import json
 import stat
+from contextlib import closing
 from dataclasses import replace
 
 import aiohttp
@@ -11,6 +12,9 @@ import pytest
 from core.codec import dump
 from core.errors import Unavailable
 from core.model import User
+from pyswarm.client.connection import Client
+from pyswarm.client.gateway.dialer import Dialer
+from pyswarm.client.gateway.tunnel import GatewayTunnel
 from pyswarm.common.gateway import INTERNAL_NAME, parse_link
 from pyswarm.daemon.access import logins
 from pyswarm.gateway import limits, server
@@ -85,6 +89,26 @@ async def test_open_stream_ends_with_the_rights(gateway: RunningGateway, pyswarm
 
 
 @pytest.mark.parametrize(
+    ("words", "reason"),
+    [("team update shop --allow-rm global", "team shop has lost the exception global"), ("user rm ana", "revoked")],
+)
+async def test_stream_outlives_more_rights_and_names_a_lost_one(gateway, pyswarm, words: str, reason: str) -> None:
+    link = await gateway.add_user("ana", "viewer:shop")
+    session = await gateway.session(link)
+    with closing(Client(GatewayTunnel(Dialer(link)))) as client:
+        events = await asyncio.to_thread(client.open_stream, "/events", {"filters": {"type": ["secret"]}})
+        async with session.get("/pyswarm/watch?follow=1") as state:
+            await pyswarm("team", "update", "shop", "--max-memory=24G", "--allow=global", "--stacks=eu")
+            with pytest.raises(aiohttp.ClientPayloadError):  # it lacks the tasks of the new stack
+                await state.read()
+        await pyswarm("secret", "create", "shop_key", "-", stdin="x")
+        assert b"shop_key" in await asyncio.to_thread(next, events)
+        await pyswarm(*words.split())
+        with pytest.raises(Unavailable, match=f"closed your connections, because .*{reason}"):
+            await asyncio.to_thread(list, events)
+
+
+@pytest.mark.parametrize(
     ("words", "message"),
     [
         ("user add ana --grant owner:shop", "write viewer:TEAM"),
@@ -122,9 +146,15 @@ def head(line: str, *headers: str, host: str = HOST) -> bytes:
     return "\r\n".join((f"{line} HTTP/1.1", f"Host: {host}", *headers, "", "")).encode()
 
 
-async def test_failed_logins_of_an_address_are_limited(gateway: RunningGateway) -> None:
+async def test_failed_logins_of_an_address_are_limited(gateway: RunningGateway, laptop, node) -> None:
     wrong = head("GET /connect", "Upgrade: pyswarm", "Authorization: Bearer pst_" + "0" * 64)
     assert [await status_of(gateway, wrong) for _ in range(limits.MOST_FAILURES + 1)][-2:] == [401, 429]
+    ana = await laptop(await gateway.add_user("ana", "viewer:shop", is_invitation=True))
+    assert (await ana("whoami")).stdout.startswith("ana ")
+    ended = replace(gateway.link, secret="pst_" + "0" * 64)
+    refusal = (await ana.run("whoami", environment={"PYSWARM_TOKEN": ended.text})).stderr
+    assert ("revoked" in refusal, "TCP port" in refusal) == (True, False)
+    assert len((node.audit_folder / "failures.jsonl").read_text().splitlines()) == limits.MOST_FAILURES
     failures = limits.Failures()
     for number in range(limits.MOST_FAILURES):
         failures.add(f"2001:db8::{number:x}", 0)

@@ -824,6 +824,7 @@ class RoutedService(_message.Message):
     CANARY_SHARE_FIELD_NUMBER: _builtins.int
     PASSWORDS_FIELD_NUMBER: _builtins.int
     FALLBACK_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     canary_share: _builtins.int
@@ -835,6 +836,8 @@ class RoutedService(_message.Message):
     def passwords(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def fallback(self) -> Global___Fallback: ...
+    @_builtins.property
+    def maintenance(self) -> _model_pb2.Maintenance: ...
     def __init__(
         self,
         *,
@@ -845,10 +848,11 @@ class RoutedService(_message.Message):
         canary_share: _builtins.int = ...,
         passwords: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         fallback: Global___Fallback | None = ...,
+        maintenance: _model_pb2.Maintenance | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["fallback", b"fallback"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["fallback", b"fallback", "maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "fallback", b"fallback", "id", b"id", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

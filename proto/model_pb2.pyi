@@ -5326,6 +5326,7 @@ class Router(_message.Message):
     ACME_ACCOUNT_FIELD_NUMBER: _builtins.int
     DEFAULT_IMAGE_FIELD_NUMBER: _builtins.int
     IMAGE_ERROR_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     default_image: _builtins.str
     image_error: _builtins.str
@@ -5335,6 +5336,8 @@ class Router(_message.Message):
     def spec(self) -> Global___RouterSpec: ...
     @_builtins.property
     def acme_account(self) -> Global___AcmeAccount: ...
+    @_builtins.property
+    def maintenance(self) -> _containers.RepeatedCompositeFieldContainer[Global___Maintenance]: ...
     def __init__(
         self,
         *,
@@ -5344,14 +5347,44 @@ class Router(_message.Message):
         acme_account: Global___AcmeAccount | None = ...,
         default_image: _builtins.str = ...,
         image_error: _builtins.str = ...,
+        maintenance: _abc.Iterable[Global___Maintenance] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "default_image", b"default_image", "id", b"id", "image_error", b"image_error", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "default_image", b"default_image", "id", b"id", "image_error", b"image_error", "maintenance", b"maintenance", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Router: _TypeAlias = Router  # noqa: Y015
+
+@_typing.final
+class Maintenance(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    ALLOW_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    by: _builtins.str
+    started_at: _builtins.int
+    @_builtins.property
+    def allow(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        allow: _abc.Iterable[_builtins.str] | None = ...,
+        by: _builtins.str = ...,
+        started_at: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "by", b"by", "stack", b"stack", "started_at", b"started_at"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Maintenance: _TypeAlias = Maintenance  # noqa: Y015
 
 @_typing.final
 class Blob(_message.Message):

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from core.model.routes import Route
+from core.model.routes import Maintenance, Route
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +61,8 @@ class RoutedService:
     """Maps the routes' `password` to htpasswd lines. A route without an entry accepts no one."""
     fallback: Fallback | None = None
     """Routers of version 0.4.0 and earlier ignore it."""
+    maintenance: Maintenance | None = None
+    """They ignore this too."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
+from core.model.routes import Maintenance
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,3 +74,4 @@ class Router:
     """The reference of the image that a leader has made from its host's HAProxy."""
     image_error: str = ""
     """Why the leader's last attempt to make a missing image has failed."""
+    maintenance: tuple[Maintenance, ...] = ()

@@ -46,3 +46,15 @@ class Route:
     def all_secrets(self) -> tuple[str, ...]:
         """The names of the secrets for the certificate and for the password."""
         return (*self.secrets, self.password) if self.password else self.secrets
+
+
+@dataclass(frozen=True, slots=True)
+class Maintenance:
+    """The routes of a stack respond with the status 503, except to the clients in `allow`."""
+
+    stack: str = ""
+    allow: tuple[str, ...] = ()
+    """Networks in CIDR notation."""
+    by: str = ""
+    started_at: int = 0
+    """Nanoseconds since the epoch."""

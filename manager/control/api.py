@@ -246,6 +246,10 @@ class LeaderApi(Protocol):
         """Revert the stack's active release. Raises FailedPrecondition if there is none."""
         ...
 
+    async def set_maintenance(self, stack: str, enabled: bool, allow: list[str], by: str) -> None:
+        """Start or end the maintenance of the stack's routes. `allow` has the networks that it exempts."""
+        ...
+
     async def check_router_image(self) -> None:
         """Raise FailedPrecondition if a first route would find no image for the router."""
         ...

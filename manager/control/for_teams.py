@@ -310,6 +310,10 @@ class TeamControl(AdminCalls):
         self._require_stack(stack)
         return await self._control.cancel_release(stack, by)
 
+    async def set_maintenance(self, stack: str, enabled: bool, allow: list[str], by: str) -> None:
+        self._require_stack(stack)
+        await self._control.set_maintenance(stack, enabled, allow, by)
+
     async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
         self.require(spec.name)
         _refuse_record(spec.name)

@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_4
+from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
@@ -25,6 +25,7 @@ from manager.queries.finding import (
     SubjectKind,
     about,
     in_order,
+    roughly,
     subject_of,
 )
 from manager.queries.nodes import hostname_of
@@ -33,10 +34,11 @@ from manager.queries.teams import team_of
 from manager.routing.certificates.choice import certificate_for
 from manager.routing.certificates.findings import of_certificate
 from manager.routing.claims import RouteClaims
+from manager.routing.maintenance import maintenance_of
 from manager.routing.passwords import password_lines
 from manager.routing.router_keeper import MAKING_IMAGE, failed_upgrade, problem_of
 from manager.routing.servers import ServiceServers
-from manager.routing.settings import router_of, router_service
+from manager.routing.settings import outdated_routers, router_of, router_service
 from manager.routing.traffic import LONGEST_LATEST
 from manager.state.store import View
 from manager.state.store.level import level_of
@@ -97,6 +99,7 @@ class RouteCheck:
             else:
                 found = [*self._router_for(service), *self._ack_errors(service, route), *self._certificates(route)]
                 found += (*self._ignored_settings(route, url), *self._password(route, url))
+                found += self._maintenance(service)
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
                     found += self._of_servers(service, route, url, own, tuple(found))
                 else:
@@ -120,7 +123,7 @@ class RouteCheck:
 
     @cached_property
     def _outdated(self) -> str:
-        return outdated_routers(self._view)
+        return outdated_routers(self._view, LEVEL_0_4)
 
     def _ignored_settings(self, route: Route, url: str) -> Iterator[Finding]:
         if nodes := self._outdated:
@@ -133,6 +136,18 @@ class RouteCheck:
                 yield Finding(Code.ROUTER, Severity.ERROR, message, remedy)
             if router_of(self._view).spec.access_log:
                 yield Finding(Code.ROUTER, Severity.WARNING, f"{cause}, which writes no access log", remedy)
+
+    def _maintenance(self, service: Service) -> Iterator[Finding]:
+        maintenance = maintenance_of(self._view, service)
+        if maintenance is None:
+            return
+        age = roughly(self._now - maintenance.started_at)
+        clients = f"clients outside {', '.join(maintenance.allow)}" if maintenance.allow else "all clients"
+        message = f"stack {maintenance.stack} has been in maintenance for {age} ({maintenance.by}): {clients} get 503"
+        if nodes := outdated_routers(self._view, LEVEL_0_5):
+            message += f", except at the router on {nodes}, which belongs to an earlier version of pyswarm"
+        command = f"pyswarm maintenance off {maintenance.stack}"
+        yield Finding(Code.MAINTENANCE, Severity.WARNING, message, "to end it", command=command)
 
     def _password(self, route: Route, url: str) -> Iterator[Finding]:
         try:
@@ -291,16 +306,6 @@ def of_router(view: View, now: int) -> Iterator[Finding]:
         )
     else:
         yield _starting(causes[0].message if causes and causes[0].severity is Severity.WARNING else "")
-
-
-def outdated_routers(view: View) -> str:
-    """Return the names of the nodes whose router tasks ignore the settings that version 0.4.0 added."""
-    service = router_service(view)
-    nodes = (
-        (view.node(task.node_id) for task in view.tasks_of_service(service.id) if is_wanted(task)) if service else ()
-    )
-    names = {hostname_of(node) for node in nodes if node and node.description and node.description.level < LEVEL_0_4}
-    return ", ".join(sorted(names))
 
 
 def _starting(reason: str) -> Finding:

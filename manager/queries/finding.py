@@ -126,6 +126,8 @@ class Code(StrEnum):
     """A route's certificate is missing, expires or cannot be renewed."""
     ROUTE_USERS = "route-users"
     """A route accepts no one, because the secret with its password is missing or invalid."""
+    MAINTENANCE = "maintenance"
+    """A route shows the maintenance page."""
     FAILING_REQUESTS = "failing-requests"
     """Most requests to a route have failed in the last minute."""
     NO_SERVERS = "no-servers"

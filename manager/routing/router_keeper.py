@@ -36,6 +36,7 @@ from manager.orchestrator.update_status import is_under_way
 from manager.queries.nodes import is_usable, node_changed
 from manager.queries.tasks import example_task, is_live
 from manager.routing.image import build_of, default_image, failed_image, give_up_failed_image, lacks_image
+from manager.routing.maintenance import end_for_removed_stacks
 from manager.routing.ports import port_conflict, router_ports
 from manager.routing.settings import router_of, router_service, router_user, validates_gateway
 from manager.scheduler.filters import READY, filters_for, objection_of
@@ -69,6 +70,7 @@ class RouterKeeper:
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._routed = {service.id for service in tx.services() if settings_of(service.spec).routes}
+        end_for_removed_stacks(tx)
         self._wake_up = self._keep(tx, now)
         return self._wake_up
 
@@ -76,6 +78,7 @@ class RouterKeeper:
         is_due = self._wake_up is not None and self._wake_up <= now
         for event in events:
             is_due |= self._observe(tx, event)
+        end_for_removed_stacks(tx)
         if is_due:
             self._wake_up = self._keep(tx, now)
         return self._wake_up

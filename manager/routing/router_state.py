@@ -16,6 +16,7 @@ from manager.queries.sidecars import main_task_of
 from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
 from manager.routing.fallbacks import as_message, fallback_servers
+from manager.routing.maintenance import maintenance_of
 from manager.routing.passwords import valid_passwords
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import router_of
@@ -150,6 +151,7 @@ class RouterTable:
             outdated.certificates.add(item.spec.name)
         elif isinstance(item, Router | Gateway):
             self._update_settings(view, version)
+            outdated.services.update(self._routed)  # for their maintenance
 
     def _note_task(self, view: View, task: Task, outdated: _Outdated) -> None:
         if task.service_id in self._routed:
@@ -227,7 +229,9 @@ class RouterTable:
             )
             fallback = as_message(self._fallbacks.get(service_id))
             name = service.spec.name
-            routed = RoutedService(service_id, name, routes, servers, share_of(service), passwords, fallback)
+            share = share_of(service)
+            maintenance = maintenance_of(view, service)
+            routed = RoutedService(service_id, name, routes, servers, share, passwords, fallback, maintenance)
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)
             self._changed(version)

@@ -25,6 +25,7 @@ _SECTIONS: dict[str, Lazy] = {
         "secret": ("pyswarm.cli.secrets_configs", "secret", "Manage secrets"),
         "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
         "route": ("pyswarm.cli.route", "route", "Show the host names of services"),
+        "maintenance": ("pyswarm.cli.maintenance", "maintenance", "Show a maintenance page on a stack's routes"),
         "cert": ("pyswarm.cli.cert", "cert", "Manage the HTTPS certificates of routes"),
         "image": ("pyswarm.cli.image", "image", "Manage the images that the cluster stores"),
         "network": ("pyswarm.cli.network", "network", "Manage networks"),

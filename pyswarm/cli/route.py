@@ -76,6 +76,8 @@ def _certificate(certificate: api.ServedCertificate | None, now: float) -> str:
 
 
 def _state(item: api.Route) -> str:
+    if any(finding.get("Code") == "maintenance" for finding in item["Findings"]):
+        return "maintenance"
     if item["Answers"]:
         return "ready"
     return "starting" if item["Findings"][0]["Severity"] == PROGRESS else "down"

@@ -227,6 +227,19 @@ _ROUTING = rf"""  http-request set-var(req.route) var(req.site),concat(,req.path
   http-request deny if has_allow_list !{{ var(req.allowed),map_beg({MAP}) -m found }}
 """.replace("\\\n", "")
 
+_MAINTENANCE_PAGE = (
+    "<!doctype html><html lang=en><meta name=viewport content='width=device-width'><title>Maintenance</title>"
+    "<body style='font-family: sans-serif; margin: 20vh 1em; text-align: center'>"
+    "<h1>This site is down for maintenance</h1><p>Please try again later.</p></body></html>"
+)
+_MAINTENANCE = f"""\
+  acl in_maintenance var(req.route),field(9,|) -m len gt 0
+  http-request set-var-fmt(req.exempt) \
+%[var(req.route),field(9,|)]_%[var(req.client),hex,length]_%[var(req.client),hex] if in_maintenance
+  http-request return status 503 content-type text/html hdr Cache-Control no-store hdr Retry-After 60 \
+string "{_MAINTENANCE_PAGE}\\n" if in_maintenance !{{ var(req.exempt),map_beg({MAP}) -m found }}
+"""
+
 # A hash blocks its thread for milliseconds, so a table has the digests of accepted headers with their user lists.
 # The table ends with its worker, and so with any change of users. Like `http_auth`, the rule reads the first header.
 _LOGINS = """\
@@ -323,6 +336,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         _lines(_gateway_rules(layout.settings)),
         _ROUTING,
         _lines(_redirect_rules(layout.settings)),
+        _MAINTENANCE,
         _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
         _lines(map(_login_rule, layout.user_lists)),
         _NEW_LOGIN,

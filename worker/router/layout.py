@@ -27,7 +27,7 @@ from typing import NamedTuple
 
 from core.errors import InvalidArgument
 from core.model.router_messages import RouteError, RouterSettings, RouterState, RouteServer
-from core.model.routes import Route
+from core.model.routes import Maintenance, Route
 from core.settings.passwords import as_configured, parse_users
 from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
 from core.words import shortened
@@ -85,6 +85,16 @@ class _Target(NamedTuple):
     user_list: str = ""
     fallback: str = ""
     """The backend for assets that `backend` does not find, in the same form."""
+    maintenance: str = ""
+    """The allow-list of the clients that do not get the maintenance page."""
+
+
+class _Served(NamedTuple):
+    route: Route
+    backend: str
+    fallback: str
+    """Both in the form of `_Target.backend`."""
+    maintenance: Maintenance | None
 
 
 def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequence[str] = ()) -> Layout:
@@ -120,10 +130,11 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
         number = numbers.setdefault((PEERS, ""), len(numbers))
         servers.update(((number, name), server) for name, server in peer_servers.items())
         entries[PEERS] = f"route{number}"
+    maintenance = {service.id: service.maintenance for service in state.services}
     for host, paths in by_host.items():
         routes = [
-            (route, backend_fields[route_id], backend_fields.get((FALLBACK, route.key), ""))
-            for route_id, route in paths.values()
+            _Served(route, backend_fields[owner, key], backend_fields.get((FALLBACK, key), ""), maintenance[owner])
+            for (owner, key), route in paths.values()
         ]
         entries.update(_host_entries(host, routes, state.settings))
     for (service_id, _), route in (item for paths in by_host.values() for item in paths.values()):
@@ -259,14 +270,14 @@ def _weighted(servers: Sequence[RouteServer], share: int) -> list[tuple[RouteSer
     ]
 
 
-def _host_entries(host: str, routes: Sequence[tuple[Route, str, str]], settings: RouterSettings) -> dict[str, str]:
-    """Return a host's map entries. Each route comes with `_Target.backend` and `_Target.fallback`."""
+def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings) -> dict[str, str]:
+    """Return a host's map entries."""
     entries = {f"{host}::": f"{host}:"}
-    if all(route.tls != AUTO for route, _, _ in routes):
+    if all(item.route.tls != AUTO for item in routes):
         entries[f"{host}:no-acme"] = "1"
-    has_paths = any(route.path != "/" for route, _, _ in routes)
-    is_guarded = has_paths and any(route.allow or route.password for route, _, _ in routes)
-    for route, backend, fallback in routes:
+    has_paths = any(item.route.path != "/" for item in routes)
+    is_guarded = has_paths and any(item.route.allow or item.route.password for item in routes)
+    for route, backend, fallback, maintenance in routes:
         prefix = route.path.removesuffix("/") + "/"
         target = _Target(
             backend=backend,
@@ -276,9 +287,10 @@ def _host_entries(host: str, routes: Sequence[tuple[Route, str, str]], settings:
             normal_path=prefix.lower() if has_paths else "",
             user_list=_user_list(route.password) if route.password else "",
             fallback=fallback,
+            maintenance=_allow_list(maintenance.allow).name if maintenance else "",
         )
         entries[f"{host}:{prefix}"] = "|".join(target)
-        if not (has_paths or route.allow or route.password or route.sticky or fallback):
+        if not (has_paths or route.allow or route.password or route.sticky or fallback or maintenance):
             entries[f"{host}:https:"] = target.backend
             if not target.needs_tls:
                 entries[f"{host}:http:"] = target.backend
@@ -286,6 +298,8 @@ def _host_entries(host: str, routes: Sequence[tuple[Route, str, str]], settings:
             entries[f"{host}:normal{target.normal_path}"] = target.normal_path
         if route.allow:
             entries.update(_allow_list(route.allow).entries)
+        if maintenance:
+            entries.update(_allow_list(maintenance.allow).entries)
     return entries
 
 

@@ -17,6 +17,7 @@ from manager.control.local.base import ControlBase
 from manager.control.validation.checks import check_size
 from manager.routing import router_commands
 from manager.routing.image import lacks_image
+from manager.routing.maintenance import end_maintenance, start_maintenance
 from manager.routing.route_checks import check_stack_routes
 from manager.routing.settings import router_of, router_service
 from manager.state.store import Transaction
@@ -64,6 +65,15 @@ class RoutingCalls(ControlBase):
         await self._replicator.update(update)
         if renew_image and self._router_images is not None:
             await self._router_images.renew()
+
+    async def set_maintenance(self, stack: str, enabled: bool, allow: list[str], by: str) -> None:
+        def change(tx: Transaction) -> None:
+            if enabled:
+                start_maintenance(tx, stack, allow, by, self._clock.now())
+            else:
+                end_maintenance(tx, stack)
+
+        await self._replicator.update(change)
 
     async def check_router_image(self) -> None:
         await self._read_barrier()

@@ -108,6 +108,7 @@ EXAMPLES = {
         "pyswarm router update --http-port 8080 --no-tls --trusted-proxy 192.0.2.0/24",
         "pyswarm router update --global --image haproxy:3.2",
     ],
+    "maintenance on": ["pyswarm maintenance on", "pyswarm maintenance on --allow 203.0.113.7 shop"],
     "route ls": ["pyswarm route ls --filter stack=shop"],
     "cert ls": ["pyswarm cert ls"],
     "cert root": ["pyswarm cert root > root.pem"],

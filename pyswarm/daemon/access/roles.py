@@ -104,6 +104,8 @@ _DEPLOYER = (
     "POST /pyswarm/stacks/{stack}/releases",
     "POST /pyswarm/stacks/{stack}/rollback",
     "POST /pyswarm/stacks/{stack}/cancel",
+    "POST /pyswarm/stacks/{stack}/maintenance-on",
+    "POST /pyswarm/stacks/{stack}/maintenance-off",
     "GET /pyswarm/volumes/{ref}/backups",
     "POST /pyswarm/volumes/{ref}/update",
     "POST /pyswarm/volumes/{ref}/move",

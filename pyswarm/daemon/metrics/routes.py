@@ -61,8 +61,7 @@ class RouteCollector(Collector):
     def __init__(self, view: View, routing: RoutingStatus, now: int) -> None:
         check = RouteCheck(view, routing, now)
         self._rows = [
-            # A route whose last change is pending answers too.
-            (_labels(service, route.key), any(finding.code is Code.ROUTE for finding in findings))
+            (_labels(service, route.key), {finding.code for finding in findings})
             for service in view.services()
             for route, findings in check.of_routes(service)
         ]
@@ -70,9 +69,12 @@ class RouteCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         text = "1 if the route has a router, a valid certificate and a healthy task that accepts connections, else 0"
         up = GaugeMetricFamily("swarm_route_up", text, labels=_LABELS)
-        for labels, is_up in self._rows:
-            up.add_metric(labels, is_up)
-        yield up
+        text = "1 if the route shows the maintenance page, else 0"
+        maintenance = GaugeMetricFamily("swarm_route_maintenance", text, labels=_LABELS)
+        for labels, codes in self._rows:
+            up.add_metric(labels, Code.ROUTE in codes)  # a route whose last change is pending answers too
+            maintenance.add_metric(labels, Code.MAINTENANCE in codes)
+        yield from (up, maintenance)
 
 
 def _labels(service: Service, key: str) -> tuple[str, str, str]:

@@ -249,3 +249,33 @@ async def test_password_in_a_compose_file_names_a_secret_of_the_stack(
     assert cluster.store.secret_by_name("shop_users").spec.data == f"ana:{TWO}".encode()
     assert valid_routes(cluster.store.service_by_name("shop_web").spec.labels)[0].password == "shop_users"
     await pyswarm("stack", "rm", "shop")
+
+
+async def test_maintenance_lasts_until_its_end_or_the_stacks_removal(pyswarm: PyswarmCli, stacks: Stacks) -> None:
+    async def in_maintenance() -> list[str]:
+        listed = await pyswarm("route", "ls", "--format={{.Host}} {{.State}}")
+        return [host for host, state in map(str.split, listed.stdout.splitlines()) if state == "maintenance"]
+
+    await stacks.deploy("shop", web=["a.test:80"])
+    await stacks.deploy("blog", web=["b.test:80"])
+    await pyswarm("maintenance", "on", "--allow=10.1.0.0/16", "shop")
+    status = (await pyswarm.run("status")).stdout
+    assert "clients outside 10.1.0.0/16 get 503" in status
+    assert "pyswarm maintenance off shop" in status
+    await stacks.deploy("shop", web=["a.test:80"], api=["c.test:80"])
+    assert await in_maintenance() == ["a.test", "c.test"]
+
+    await pyswarm("maintenance", "on", "blog")
+    await pyswarm("maintenance", "off", "shop")
+    assert await in_maintenance() == ["b.test"]
+    await pyswarm("stack", "rm", "blog")
+    await stacks.deploy("blog", web=["b.test:80"])
+    assert await in_maintenance() == []
+
+
+async def test_maintenance_without_effect_is_refused(pyswarm: PyswarmCli, stacks: Stacks) -> None:
+    await stacks.deploy("shop", web=[])
+    errors = {"on shop": "has no routes", "off shpo": "nothing found", "on --allow=office shop": "use an address"}
+    for words, error in errors.items():
+        result = await pyswarm.run("maintenance", *words.split())
+        assert (result.exit, error in result.stderr) == (1, True), result.stderr

@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from core.codec import decode
+from core.errors import FailedPrecondition
 from core.model import (
     Certificate,
     ContainerStatus,
@@ -17,6 +18,7 @@ from core.model import (
     Secret,
     SecretSpec,
     Service,
+    ServiceSpec,
     StoreObject,
     Task,
     TaskState,
@@ -28,6 +30,7 @@ from manager.dispatcher.feed import Feed
 from manager.networks import change_log
 from manager.routing import router_state
 from manager.routing.feed import RouterFeed
+from manager.routing.maintenance import end_maintenance, start_maintenance
 from manager.routing.settings import ROUTER_ID
 from manager.state.store import Kind, Store, Transaction, encode_entry
 from proto.dispatcher_pb2 import Register
@@ -376,3 +379,28 @@ def test_routers_get_the_newest_valid_users_and_the_route_stays_closed_without_t
     world.delete(Secret, "s2")
     (web,) = world.state().services
     assert (web.passwords, web.routes) == ({}, (replace(SHOP, password="users", allow=("password:",)),))
+
+
+def test_routers_get_the_maintenance_of_a_stack_also_from_a_new_leader() -> None:
+    blog = routed_service(replace(SHOP, host="blog.test"), name="blog", stack="blog")
+    world = World(routed_service(SHOP, stack="shop"), blog)
+
+    def allowed() -> dict[str, tuple[str, ...]]:
+        return {item.name: item.maintenance.allow for item in world.state().services if item.maintenance}
+
+    assert allowed() == {}
+    world.write(lambda tx: start_maintenance(tx, "shop", ["10.0.0.1"], "ann", 1))
+    assert allowed() == {"web": ("10.0.0.1/32",)}
+    world.lead()
+    assert allowed() == {"web": ("10.0.0.1/32",)}
+    world.write(lambda tx: end_maintenance(tx, "shop"))
+    assert allowed() == {}
+
+
+def test_maintenance_is_refused_while_a_router_would_ignore_it() -> None:
+    node, task = routing_node("n1"), router_task("n1")
+    router = Service(task.service_id, spec=ServiceSpec(name="pyswarm-router", task=task.spec))
+    world = World(routed_service(SHOP, stack="shop"), router)
+    world.put(replace(node, description=replace(node.description, level=6)))
+    with pytest.raises(FailedPrecondition, match="would ignore the maintenance"):
+        world.write(lambda tx: start_maintenance(tx, "shop", [], "ann", 1))

@@ -9,3 +9,7 @@ SITE_PREFIX = 16
 MAX_REPLICAS = 100_000
 MAX_SERVICE_NAME = 63
 """The length of a DNS label."""
+
+MAX_HISTORY_NODES = 100
+MAX_HISTORY_SERVICES = 1_000
+"""A larger cluster records no history of its usage."""

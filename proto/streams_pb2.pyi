@@ -145,6 +145,8 @@ class StreamRequest(_message.Message):
     SWARM_LEAVE_FIELD_NUMBER: _builtins.int
     SWARM_CONTAINERS_FIELD_NUMBER: _builtins.int
     AUDIT_FIELD_NUMBER: _builtins.int
+    USAGE_MINUTE_FIELD_NUMBER: _builtins.int
+    USAGE_HISTORY_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -169,6 +171,14 @@ class StreamRequest(_message.Message):
     def audit(self) -> Global___AuditRequest:
         """the same"""
 
+    @_builtins.property
+    def usage_minute(self) -> _usage_pb2.UsageMinute:
+        """a manager stores it; answered with `end`"""
+
+    @_builtins.property
+    def usage_history(self) -> _usage_pb2.UsageHistoryRequest:
+        """answered with a UsageHistory in `data` frames"""
+
     def __init__(
         self,
         *,
@@ -179,12 +189,14 @@ class StreamRequest(_message.Message):
         swarm_leave: Global___SwarmLeave | None = ...,
         swarm_containers: Global___SwarmContainersRequest | None = ...,
         audit: Global___AuditRequest | None = ...,
+        usage_minute: _usage_pb2.UsageMinute | None = ...,
+        usage_history: _usage_pb2.UsageHistoryRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit", "usage_minute", "usage_history"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

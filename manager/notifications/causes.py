@@ -96,14 +96,14 @@ def problems_in(view: View, findings: Iterable[Finding], now: int) -> Problems:
     found: dict[str, Problem] = {}
     unresolved: set[str] = set()
     urgent_owners: set[Subject] = set()
-    urgent_first = sorted(findings, key=_is_urgent, reverse=True)
-    urgent_counts = Counter(_owner(finding) for finding in urgent_first if _is_urgent(finding))
+    urgent_first = sorted(findings, key=is_urgent_finding, reverse=True)
+    urgent_counts = Counter(_owner(finding) for finding in urgent_first if is_urgent_finding(finding))
     for finding in urgent_first:
         if not finding.is_problem:
             if finding.code in _UNTIL_REPLACED:
                 unresolved.add(_own_cause(finding, is_urgent=True).key)
             continue
-        is_urgent = _is_urgent(finding)
+        is_urgent = is_urgent_finding(finding)
         own = _own_cause(finding, is_urgent)
         unresolved.add(own.key)
         if own.topic is None:
@@ -130,7 +130,7 @@ def _put_effects_last(problem: Problem, key: str) -> None:
     problem.findings.sort(key=is_effect)
 
 
-def _is_urgent(finding: Finding) -> bool:
+def is_urgent_finding(finding: Finding) -> bool:
     return finding.severity is Severity.ERROR or (finding.is_problem and finding.code in _URGENT_WARNINGS)
 
 

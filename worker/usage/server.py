@@ -1,9 +1,11 @@
 """Sends reports of this node's usage to a manager."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from pathlib import Path
 
 from core.clock import SECOND
+from core.linux.filesystems import Space
 from core.model import Task
 from core.transport.streams import Stream
 from proto.streams_pb2 import StreamFrame
@@ -16,7 +18,8 @@ _FIRST = 1.0
 
 
 class UsageServer:
-    def __init__(self, meter: Meter) -> None:
+    def __init__(self, meter: Meter, disks: Callable[[], Mapping[Path, Space]]) -> None:
+        self._disks = disks
         self._meter = meter
 
     async def serve(self, request: UsageRequest, stream: Stream) -> None:
@@ -27,7 +30,9 @@ class UsageServer:
         await asyncio.sleep(min(_FIRST, interval))
         while True:
             now = await self._meter.sample(wanted)
-            await stream.send(StreamFrame(usage=report(before, now, request.each_task)))
+            usage = report(before, now, request.each_task)
+            usage.node.disks.update({str(disk): space.bytes.share for disk, space in self._disks().items()})
+            await stream.send(StreamFrame(usage=usage))
             before = now
             await asyncio.sleep(interval)
 

@@ -151,6 +151,21 @@ class NodeUsage(TypedDict):
     Memory: int
     MemoryTotal: int
     MemoryReserved: int
+    Disks: NotRequired[dict[str, float]]
+
+
+class UsagePoint(TypedDict):
+    Time: str
+    CPU: NotRequired[float]
+    Memory: NotRequired[int]
+    Requests: NotRequired[float]
+    Errors: NotRequired[float]
+    Latency: NotRequired[float]
+    Disks: NotRequired[dict[str, float]]
+
+
+UsageMark = TypedDict("UsageMark", {"Time": str, "Alert": bool, "Text": str})
+UsageHistory = TypedDict("UsageHistory", {"Points": list[UsagePoint], "Marks": list[UsageMark]})
 
 
 MissingReport = TypedDict("MissingReport", {"NodeID": str, "Hostname": str, "Reason": str})

@@ -50,6 +50,7 @@ _VIEWER = (
     "GET /pyswarm/services/{ref}/explain",
     "GET /pyswarm/services/{ref}/findings",
     "GET /pyswarm/services/{ref}/history",
+    "GET /pyswarm/services/{ref}/usage",
     "GET /pyswarm/services/{ref}/volumes",
     "HEAD /_ping",
     "GET /pyswarm/teams/{ref}/usage",

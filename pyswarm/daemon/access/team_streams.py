@@ -50,6 +50,9 @@ class TeamStreams:
                     return _hide_health_command
             case "usage":
                 return self._own_usage
+            case "usage_history":
+                if self._control.visible.view.service(request.usage_history.id) is None:
+                    raise AdminsOnly
             case _:
                 raise AdminsOnly
         return None

@@ -194,6 +194,8 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/pyswarm/watch", watch.watch),
     ("GET", "/pyswarm/stats", stats.stats),
     ("GET", "/pyswarm/stats/autoscale", stats.autoscale_stats),
+    ("GET", "/pyswarm/services/{ref}/usage", stats.service_usage),
+    ("GET", "/pyswarm/nodes/{ref}/usage", stats.node_usage),
     ("GET", "/pyswarm/stats/routes", stats.route_stats),
     ("GET", "/networks", networks.list_networks),
     ("GET", "/networks/{ref}", networks.inspect),

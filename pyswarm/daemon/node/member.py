@@ -36,6 +36,7 @@ from pyswarm.daemon.node.repairs import HostRepairs
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import ManagerPeer
+from pyswarm.daemon.usage_history.database import UsageDatabase
 from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.agent import Agent
 from worker.database import SqliteDatabase
@@ -167,6 +168,7 @@ class Member:
 
     def _stream_server(self, engine: LocalEngine) -> StreamServer:
         calls = EngineCalls(engine, lambda: self._agent.tasks, lambda: self.networks, self._cleanup)
+        history = UsageDatabase(self._state.usage_database)
         kinds: dict[str, Serve] = {
             "audit": partial(serve_audit, self._state.audit),
             "engine_call": calls.serve,
@@ -174,7 +176,9 @@ class Member:
             "port_connection": self._connect_port,
             "swarm_containers": partial(serve_swarm_containers, engine),
             "swarm_leave": partial(serve_swarm_leave, engine),
-            "usage": UsageServer(self.meter).serve,
+            "usage": UsageServer(self.meter, lambda: self.disks.spaces).serve,
+            "usage_history": history.serve_read,
+            "usage_minute": history.serve_write,
         }
         return StreamServer(self._credentials.channel, kinds)
 
@@ -370,6 +374,12 @@ class Member:
 
             await Notifications(manager).run()
 
+        async def record_usage() -> None:
+            await import_late("pyswarm.daemon.usage_history.recorder")
+            from pyswarm.daemon.usage_history.recorder import UsageRecorder
+
+            await UsageRecorder(manager).run()
+
         async def probe_relays() -> None:
             from manager.dispatcher import RelayProbes  # the manager has loaded it
 
@@ -385,6 +395,7 @@ class Member:
 
         return {
             "the sending of messages": send_messages,
+            "the recording of usage": record_usage,
             "the probes of silent nodes": probe_relays,
             "the backups of the cluster": partial(run_on_targets, False),
             "the checks of backups": partial(run_on_targets, True),

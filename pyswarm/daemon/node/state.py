@@ -7,6 +7,7 @@ certificates/    the node's certificate and key, and the cluster's root certific
 tunnel.key       the private key for encrypted networks
 raft/            a manager's Raft log and snapshots
 audit/           a manager's audit trail
+usage.db         a manager's copy of the last day's usage
 worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
 files/           the tasks' files of projects, unpacked
@@ -59,6 +60,7 @@ _OURS = (
     "raft",
     "raft.new",
     "audit",
+    "usage.db*",
     "relay.sock",
     "bulk.sock",
     "worker.db*",
@@ -120,6 +122,7 @@ class StateDir:
         self.tunnel_key = path / "tunnel.key"
         self.raft = path / "raft"
         self.audit = path / "audit"
+        self.usage_database = path / "usage.db"
         self.worker_database = path / "worker.db"
         self.mounts = path / "mounts"
         self.project_files = path / "files"

@@ -2,11 +2,13 @@
 
 from collections.abc import Iterable, Mapping
 
+from core.clock import SECOND
 from core.model import Service
 from core.model.traffic import RouteCounts, RoutingStatus
 from core.settings.service import settings_of
-from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
+from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsagePoint, UsageReport
 from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.json_types import show_time
 from worker.usage.report import total
 
@@ -73,7 +75,32 @@ def _show_node(node_id: str, hostname: str, node: NodeUsage) -> api.NodeUsage:
         "Memory": node.memory,
         "MemoryTotal": node.total_memory,
         "MemoryReserved": node.reserved_memory,
+        **omit_zero(Disks={disk: round(share, 4) for disk, share in node.disks.items()}),
     }
+
+
+def show_history(points: Mapping[int, UsagePoint]) -> api.UsageHistory:
+    """Return the points, which are keyed by their minutes, and their marks. Two leaders may have set the same mark."""
+    marks = {(mark.at, mark.is_alert, mark.text) for point in points.values() for mark in point.marks}
+    return {
+        "Points": [_show_point(minute, points[minute]) for minute in sorted(points)],
+        "Marks": [{"Time": show_time(at), "Alert": is_alert, "Text": text} for at, is_alert, text in sorted(marks)],
+    }
+
+
+def _show_point(minute: int, point: UsagePoint) -> api.UsagePoint:
+    shown: api.UsagePoint = {"Time": show_time(minute * 60 * SECOND)}
+    if point.HasField("cpus"):
+        shown["CPU"] = round(point.cpus, 4)
+        shown["Memory"] = int(point.memory)
+    if point.HasField("requests"):
+        shown["Requests"] = round(point.requests, 4)
+        shown["Errors"] = round(point.errors, 4)
+    if point.HasField("latency"):
+        shown["Latency"] = round(point.latency, 4)
+    if point.disks:
+        shown["Disks"] = {disk: round(share, 4) for disk, share in point.disks.items()}
+    return shown
 
 
 def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> list[api.RouteTraffic]:

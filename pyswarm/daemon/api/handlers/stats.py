@@ -8,7 +8,6 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from core.logs import logger
 from pyswarm.common.http import JSON, as_json, json_response
-from pyswarm.daemon.api.usage import ClusterUsage
 from pyswarm.daemon.findings import autoscaling_of, routing_of
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import (
@@ -17,8 +16,10 @@ from pyswarm.daemon.http.request import (
     flag,
     node_of,
 )
+from pyswarm.daemon.usage import ClusterUsage
+from pyswarm.daemon.usage_history.copies import read_copies
 from pyswarm.daemon.wire.autoscale import show_status
-from pyswarm.daemon.wire.usage import show_route_traffic
+from pyswarm.daemon.wire.usage import show_history, show_route_traffic
 
 _LONGEST = 60
 _SECONDS = re.compile(r"\d{1,2}", re.ASCII)
@@ -32,7 +33,8 @@ async def stats(request: web.Request) -> web.StreamResponse:
     Each item has `CPU` in cores and `Memory` in bytes. `Missing` lists the nodes without a report, with a `Reason`.
 
     With `stream`, send a line with a new object every `interval` seconds (1 to 60). `filters` selects tasks by `id`,
-    `node` and `service`. With `tasks=0`, leave out the tasks. The nodes measure only while a client reads.
+    `node` and `service`. With `tasks=0`, leave out the tasks. A node also has `Disks`: the used share of each,
+    by its mount point.
     """
     node, cluster = node_of(request), control(request)
     each_task = flag(request, "tasks") if "tasks" in request.query else True
@@ -82,3 +84,25 @@ async def autoscale_stats(request: web.Request) -> web.Response:
     cluster = control(request)
     services = (await rpc(cluster.read_state())).view.services()
     return json_response([show_status(status) for status in await rpc(autoscaling_of(cluster, services))])
+
+
+async def service_usage(request: web.Request) -> web.Response:
+    """Return the service's `Points` of the last day, one for each minute, and the `Marks` of releases and alerts.
+
+    A point has what was measured of `CPU` in cores, `Memory` in bytes, `Requests` and `Errors` (5xx) per second, and
+    `Latency` in seconds.
+    """
+    service = await rpc(control(request).get_service(request.match_info["ref"]))
+    return await _usage_history(request, service.id)
+
+
+async def node_usage(request: web.Request) -> web.Response:
+    """Return the node's last day, in the same form as a service's. Its points have `CPU`, `Memory` and `Disks`."""
+    node = await rpc(control(request).get_node(request.match_info["ref"]))
+    return await _usage_history(request, node.id)
+
+
+async def _usage_history(request: web.Request, object_id: str) -> web.Response:
+    view, _ = await rpc(control(request).read_state())
+    history = await read_copies(node_of(request).streams(), view, object_id)
+    return json_response(show_history(history.points))

@@ -1,12 +1,14 @@
-"""Collects the nodes' reports of resource usage for one request of a client."""
+"""Collects the nodes' reports of resource usage for one reader: a client, or the history of usage."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
+from functools import partial
 from time import monotonic, time_ns
 
 from core.clock import SECOND
 from core.errors import InvalidArgument, PyswarmError
+from core.faults import keep_running
 from core.logs import logger
 from core.model import Node, NodeState
 from manager.control.api import ControlApi, Filters
@@ -101,7 +103,8 @@ class ClusterUsage:
                 self._missing[node.id] = "the node is down"
             elif node.id not in self._readers:
                 self._missing.pop(node.id, None)
-                self._readers[node.id] = asyncio.create_task(self._read(node.id, request))
+                read = partial(self._read, node.id, request)
+                self._readers[node.id] = asyncio.create_task(keep_running("the reading of a node's usage", read))
 
     async def _read(self, node_id: str, request: UsageRequest) -> None:
         while True:

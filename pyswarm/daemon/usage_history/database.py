@@ -1,0 +1,71 @@
+"""A manager's copy of the history, in SQLite. It is never synced, and is deleted if a power cut has damaged it."""
+
+import asyncio
+import sqlite3
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from google.protobuf.message import DecodeError
+
+from core.errors import Unavailable
+from core.transport.streams import Stream
+from proto.usage_pb2 import UsageHistory, UsageHistoryRequest, UsageMinute
+
+KEPT_MINUTES = 24 * 60
+_ID_LENGTH = 12
+"""Whole ids would be almost half of the file."""
+_DAMAGE = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+# With the minute first in the key, a write touches only the first and the last pages.
+_OPEN = """
+PRAGMA synchronous = OFF;
+CREATE TABLE IF NOT EXISTS points (minute INTEGER, id TEXT, point BLOB, PRIMARY KEY (minute, id)) WITHOUT ROWID;
+"""
+_READ = """
+WITH RECURSIVE minutes(minute) AS (SELECT max(minute) FROM points UNION ALL SELECT minute - 1 FROM minutes LIMIT ?)
+SELECT minute, point FROM minutes CROSS JOIN points USING (minute) WHERE id = ?
+"""
+
+
+class UsageDatabase:
+    """Its methods raise Unavailable if the file cannot be used."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._lock = threading.Lock()
+
+    async def serve_write(self, new: UsageMinute, stream: Stream) -> None:
+        await asyncio.to_thread(self.write, new)
+
+    async def serve_read(self, request: UsageHistoryRequest, stream: Stream) -> None:
+        history = await asyncio.to_thread(self.read, request.id)
+        await stream.send_data(history.SerializeToString())
+
+    def write(self, new: UsageMinute) -> None:
+        """Store the points. Delete those that are a day older, and later ones, which a wrong clock has caused."""
+        rows = sorted((new.minute, key[:_ID_LENGTH], point.SerializeToString()) for key, point in new.points.items())
+        with self._transaction() as database:
+            database.execute("DELETE FROM points WHERE minute <= ?", (new.minute - KEPT_MINUTES,))
+            database.execute("DELETE FROM points WHERE minute > ?", (new.minute,))
+            database.executemany("INSERT OR REPLACE INTO points VALUES (?, ?, ?)", rows)
+
+    def read(self, object_id: str) -> UsageHistory:
+        history = UsageHistory()
+        with self._transaction() as database:
+            for minute, point in database.execute(_READ, (KEPT_MINUTES, object_id[:_ID_LENGTH])):
+                history.points[minute].ParseFromString(point)
+        return history
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        with self._lock:
+            try:
+                self._path.touch(mode=0o600)
+                with closing(sqlite3.connect(self._path)) as database, database:
+                    database.executescript(_OPEN)
+                    yield database
+            except (OSError, sqlite3.Error, DecodeError) as error:
+                if isinstance(error, DecodeError) or getattr(error, "sqlite_errorcode", None) in _DAMAGE:
+                    self._path.unlink(missing_ok=True)
+                raise Unavailable(f"the history of usage cannot be used: {error}") from None

@@ -2,7 +2,7 @@
 // Texts never become HTML.
 
 const SVG = "http://www.w3.org/2000/svg";
-const SVG_TAGS = new Set(["svg", "path", "rect", "g"]);
+const SVG_TAGS = new Set(["svg", "path", "rect", "g", "title"]);
 
 /**
  * Return the description of an element. Attributes that begin with "on" are event handlers. An element with a `key`

@@ -4,7 +4,7 @@ import { buttons } from "./change.js";
 import { command, withCommands } from "./copy.js";
 import { h } from "./dom.js";
 import { log } from "./log.js";
-import { largePlot, record, smallPlot } from "./plots.js";
+import { dayPlot, largePlot, record, smallPlot, timeOfDay } from "./plots.js";
 
 const UNITS = [
   [86400, "d"],
@@ -39,6 +39,7 @@ export function cell(value) {
   if (value.list) return h("ul", {}, value.list.map((item) => h("li", {}, cell(item))));
   if (value.items) return h("ul", { class: "items" }, value.items.map((item) => h("li", {}, cell(item))));
   if (value.href) return h("a", { href: value.href, title: value.href, target: "_blank", rel: "noreferrer" }, value.text);
+  if (value.clock) return timeOfDay(value.clock);
   if (value.plot) return [value.text, plotted(value, smallPlot)];
   const text = value.spans ? withCommands(value.spans) : value.text || (value.at ? time(value.at) : "");
   const content = value.to ? h("a", { href: value.to }, text) : text;
@@ -54,7 +55,7 @@ function plotted(value, plot) {
   return plot(value, now());
 }
 
-const PARTS = { table, problems, empty, loading, text, plots, log };
+const PARTS = { table, problems, empty, loading, text, plots, day, log };
 
 export function part(value) {
   return PARTS[value.kind](value);
@@ -160,6 +161,16 @@ function plots({ items }) {
       const caption = h("figcaption", {}, named(item), item.second && h("span", { class: "second" }, named(item.second)));
       return h("figure", { key: item.plot }, caption, plotted(item, largePlot));
     }),
+  );
+}
+
+function day(value) {
+  const ranges = value.ranges.map(({ text, to, current }) => (current ? h("strong", {}, text) : h("a", { href: to }, text)));
+  return h(
+    "section",
+    { key: "day", class: "plots" },
+    h("nav", { "aria-label": "Period" }, ranges, h("span", { class: "dim" }, "Solid lines mark releases, dashed ones alerts.")),
+    value.items.map((item) => dayPlot(item, value)),
   );
 }
 

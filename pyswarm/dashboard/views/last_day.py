@@ -8,14 +8,14 @@ from core.limits import MAX_HISTORY_NODES, MAX_HISTORY_SERVICES
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
 from pyswarm.common import api
-from pyswarm.dashboard.views.parts import Column, Context, View, cell, table
+from pyswarm.dashboard.views.parts import Column, Context, View, cell, table, unread
 
 _HOURS = ("1", "6", "24")
 _MINUTE = 60
 _COMPARED = 10 * _MINUTE
 """The longest time in seconds, before and after a change, whose response times are compared."""
 _NOTHING = (
-    "Nothing is recorded yet. The first point takes two minutes, and needs managers of version 0.5.0. A cluster with "
+    "Nothing is recorded yet. The first point takes two minutes. A cluster with "
     f"more than {MAX_HISTORY_NODES} nodes or {MAX_HISTORY_SERVICES:,} services records nothing: use Prometheus."
 )
 
@@ -55,7 +55,9 @@ def last_day_of(collection: str, object_id: str) -> ApiPath[api.UsageHistory]:
 
 def last_day_parts(context: Context, path: ApiPath[api.UsageHistory]) -> list[View]:
     history = context.cluster.response(path)
-    if history is None or not history["Points"]:
+    if history is None:
+        return [unread(context.cluster, path)]
+    if not history["Points"]:
         return [{"kind": "empty", "text": _NOTHING}]
     points = [(seconds_of(point["Time"]), point) for point in history["Points"]]
     events = [_Event(number, seconds_of(mark["Time"]), mark) for number, mark in enumerate(history["Marks"])]

@@ -7,7 +7,8 @@ from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.buttons import node_buttons
 from pyswarm.dashboard.views.figures import plots, show_size, usage_columns
-from pyswarm.dashboard.views.parts import Column, Context, Tone, View, cell, facts, link, missing, table
+from pyswarm.dashboard.views.last_day import last_day_of, last_day_parts
+from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, View, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_running, is_wanted, node_name
@@ -45,26 +46,39 @@ def find_node(cluster: Cluster, name: str) -> api.Node | None:
     return cluster.nodes.get(name) or max(named, key=lambda node: node["Status"]["State"] == "ready", default=None)
 
 
+def node_reads(cluster: Cluster, page: Page) -> list[str]:
+    node = find_node(cluster, page.path[1]) if _shows_last_day(cluster, page) else None
+    return [last_day_of("nodes", node["ID"])] if node else []
+
+
+def _shows_last_day(cluster: Cluster, page: Page) -> bool:
+    return page.path[2:] == ("day",) and cluster.may_change("")
+
+
 def node_page(context: Context) -> View:
     cluster, name = context.cluster, context.page.path[1]
     node = find_node(cluster, name)
     if node is None:
         return {**missing("node", name), "area": "nodes"}
-    tasks = [Slot(task) for task in cluster.tasks.values() if task.get("NodeID") == node["ID"] and is_wanted(task)]
-    volumes = volumes_on(cluster, node["ID"])
-    buttons = node_buttons(node, has_volumes=bool(volumes))
-    return {
-        "title": _name(node),
-        "area": "nodes",
-        "heading": {"facts": _facts(node), "actions": buttons if context.has_buttons() else None},
-        "parts": [
-            *problem_parts(context),
-            *plots(context.usage.nodes.get(node["ID"]), node["ID"]),
-            tasks_table(context, tasks, empty="No task runs on this node."),
-            *volumes_tables(context, volumes),
-            *folders_tables(context, node["ID"]),
-        ],
-    }
+    buttons = node_buttons(node, has_volumes=bool(volumes_on(cluster, node["ID"])))
+    heading: View = {"facts": _facts(node), "actions": buttons if context.has_buttons() else None}
+    if cluster.may_change(""):
+        heading["tabs"] = tabs(context.page, ("node", name), {"": "Tasks", "day": "Last day"})
+    return {"title": _name(node), "area": "nodes", "heading": heading, "parts": _parts(context, node["ID"])}
+
+
+def _parts(context: Context, node_id: str) -> list[View]:
+    cluster = context.cluster
+    if _shows_last_day(cluster, context.page):
+        return last_day_parts(context, last_day_of("nodes", node_id))
+    tasks = [Slot(task) for task in cluster.tasks.values() if task.get("NodeID") == node_id and is_wanted(task)]
+    return [
+        *problem_parts(context),
+        *plots(context.usage.nodes.get(node_id), node_id),
+        tasks_table(context, tasks, empty="No task runs on this node."),
+        *volumes_tables(context, volumes_on(cluster, node_id)),
+        *folders_tables(context, node_id),
+    ]
 
 
 def show_state(node: api.Node) -> View:

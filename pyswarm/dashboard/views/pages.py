@@ -7,7 +7,7 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.find import find_page
 from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
-from pyswarm.dashboard.views.nodes import node_page, nodes_page
+from pyswarm.dashboard.views.nodes import node_page, node_reads, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, View, cell, link, views_in
 from pyswarm.dashboard.views.problems import problem_parts, problem_reads, risk_parts
 from pyswarm.dashboard.views.routes import route_reads, routes_page
@@ -38,7 +38,7 @@ _OBJECTS: Mapping[str, Callable[[Context], View]] = {
     "volume": volume_page,
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
-_READS = {"service": service_reads, "task": task_reads, "stack": stack_reads, "teams": team_reads}
+_READS = {"service": service_reads, "task": task_reads, "node": node_reads, "stack": stack_reads, "teams": team_reads}
 _WITH_ROUTES = {"": False, "find": False, "routes": True, "service": True, "stack": True}
 """The pages that show routes, and whether they also show the traffic."""
 

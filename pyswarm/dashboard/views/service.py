@@ -13,6 +13,7 @@ from pyswarm.dashboard.views.canary import canary_parts
 from pyswarm.dashboard.views.cron import cron_facts, runs_tables
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
+from pyswarm.dashboard.views.last_day import last_day_of, last_day_parts
 from pyswarm.dashboard.views.parts import Cell, Context, Page, View, age, cell, facts, link, missing, tabs, unread
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
@@ -26,7 +27,14 @@ from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_running, is_unhealthy, is_wanted, log_part, slots
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
-TABS = {"": "Tasks", "logs": "Logs", "history": "History", "settings": "Settings", "placement": "Placement"}
+TABS = {
+    "": "Tasks",
+    "logs": "Logs",
+    "day": "Last day",
+    "history": "History",
+    "settings": "Settings",
+    "placement": "Placement",
+}
 
 
 def find_service(cluster: Cluster, page: Page) -> api.Service | None:
@@ -40,7 +48,11 @@ def service_reads(cluster: Cluster, page: Page) -> list[str]:
     service = find_service(cluster, page)
     if service is None:
         return []
-    reads: dict[str, list[str]] = {"history": [history_of(service["ID"])], "placement": [explanation_of(service["ID"])]}
+    reads: dict[str, list[str]] = {
+        "day": [last_day_of("services", service["ID"])],
+        "history": [history_of(service["ID"])],
+        "placement": [explanation_of(service["ID"])],
+    }
     return reads.get(_tab(page), autoscale_reads(service))
 
 
@@ -50,7 +62,14 @@ def service_page(context: Context) -> View:
     if service is None:
         return {**missing("service", page.path[1]), "area": "services"}
     name = service["Spec"]["Name"]
-    parts = {"": _tasks, "logs": _logs, "history": _history, "settings": _settings, "placement": _placement}
+    parts = {
+        "": _tasks,
+        "logs": _logs,
+        "day": _last_day,
+        "history": _history,
+        "settings": _settings,
+        "placement": _placement,
+    }
     return {
         "title": name,
         "area": "services",
@@ -123,6 +142,10 @@ def _newer_image(cluster: Cluster, service: api.Service) -> list[View]:
 
 def _logs(context: Context, service: api.Service) -> list[View]:
     return [log_part(service, f"/services/{service['ID']}/logs")]
+
+
+def _last_day(context: Context, service: api.Service) -> list[View]:
+    return last_day_parts(context, last_day_of("services", service["ID"]))
 
 
 def _settings(context: Context, service: api.Service) -> list[View]:

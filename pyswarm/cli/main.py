@@ -19,6 +19,12 @@ INTERRUPTED = 130
 """The exit code after Ctrl-C."""
 
 _SECTIONS: dict[str, Lazy] = {
+    "In a project's folder": {
+        "deploy": ("pyswarm.cli.stack.deploy", "deploy_project", "Deploy the compose file, or some of its services"),
+        "ps": ("pyswarm.cli.stack.overview", "overview", "List the services with their states"),
+        "logs": ("pyswarm.cli.stack.logs", "logs", "Fetch the logs of all services, or of some"),
+        "run": ("pyswarm.cli.stack.run", "run", "Run a command once in a new container of a service"),
+    },
     "Deploy": {
         "stack": ("pyswarm.cli.stack", "stack", "Deploy compose files, and manage their releases"),
         "service": ("pyswarm.cli.service", "service", "Manage, scale and debug single services"),
@@ -162,7 +168,8 @@ cli = _MainGroup(
     callback=_connect,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     help="A container orchestrator with Docker Swarm's simplicity.",
-    epilog="`pyswarm COMMAND --help` shows a command's flags and examples.",
+    epilog="In a project's folder, commands take short names of services: web for shop_web.\n\n"
+    "`pyswarm COMMAND --help` shows a command's flags and examples.",
 )
 host_option(cli)
 context_option(cli)

@@ -8,6 +8,7 @@ from pyswarm.cli.output.printing import Listing, print_listing, print_warnings
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, no_trunc_option
+from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.formatting import ellipsis, natural_sort_key, seconds_of
@@ -43,7 +44,9 @@ def list_routes(
     client: Client, filters: tuple[tuple[str, str], ...], template: str, no_trunc: bool, quiet: bool
 ) -> None:
     found = unless_not_found(
-        lambda: client.get(ApiPath[list[api.Route]]("/pyswarm/routes"), {"filters": filters_of(filters)})
+        lambda: client.get(
+            ApiPath[list[api.Route]]("/pyswarm/routes"), {"filters": filters_of(with_full_names(client, filters))}
+        )
     )
     if found is None:
         raise OperationFailed(f"the daemon at {client.host} has no routes: update pyswarm, and restart the daemon")

@@ -12,6 +12,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.template import NoValue, Template, Value, dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, parse_moment
+from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.client.connection import Client
 from pyswarm.common import api
 
@@ -30,7 +31,7 @@ def events(client: Client, filters: tuple[tuple[str, str], ...], since: str, unt
     query = {
         "since": parse_moment("since", since, now),
         "until": parse_moment("until", until, now),
-        "filters": filters_of(filters),
+        "filters": filters_of(with_full_names(client, filters)),
     }
     parsed = Template(template) if template not in ("", "json") else None
     for line in _lines(client.stream("/events", query)):

@@ -9,6 +9,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of
+from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
@@ -26,7 +27,7 @@ _HAS_WARNINGS, _HAS_ERRORS = 2, 3
 @explain_format_option
 @click.pass_obj
 def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ...], shown_as: str) -> None:
-    wanted = filters_of(filters)
+    wanted = filters_of(with_full_names(client, filters))
     if not everything:
         wanted.setdefault("severity", {ERROR: True, WARNING: True})
     try:

@@ -16,6 +16,7 @@ from pyswarm.cli.output.printing import Listing
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
+from pyswarm.cli.parsing.short_names import full_names
 from pyswarm.client.connection import ApiPath, Client, running_tasks_path
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import natural_sort_key, short_id
@@ -72,6 +73,7 @@ def stats(client: Client, targets: tuple[str, ...], nodes: bool, routes: bool, n
         raise click.UsageError(
             f"--nodes shows whole nodes: leave out {'the names of services' if targets else '--routes'}"
         )
+    targets = full_names(client, targets)
     is_for_reader = not template and sys.stdout.isatty()
     if routes:
         tables = _route_tables(client, targets, template, not no_stream)

@@ -13,6 +13,7 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import FlagValue, command, for_each
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import filters_of, listing_flags
+from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import capitalised, natural_sort_key
@@ -99,7 +100,9 @@ def ps(
 
     def add(reference: str) -> None:
         node_id = client.get(path_to("/nodes", resolve_node(client, reference)))["ID"]
-        tasks.extend(client.get("/tasks", {"filters": {**filters_of(filters), "node": {node_id: True}}}))
+        tasks.extend(
+            client.get("/tasks", {"filters": {**filters_of(with_full_names(client, filters)), "node": {node_id: True}}})
+        )
 
     errors = for_each(references or ("self",), add)
     if tasks or not errors:

@@ -11,11 +11,14 @@ from core.errors import PyswarmError
 from pyswarm.cli.parsing.commands import Completions, command
 from pyswarm.cli.parsing.completion_scripts import SCRIPTS
 from pyswarm.cli.parsing.host import selected_client
+from pyswarm.cli.parsing.short_names import project_stack, short_names, stack_of
 from pyswarm.client.connection import ApiPath, files_path
+from pyswarm.client.lookups import name_of
 from pyswarm.common import api
 
 T = TypeVar("T")
 _NETWORKS = ApiPath[list[api.Network]]("/networks")
+_SERVICES = ApiPath[list[api.Service]]("/services")
 Complete = Callable[[click.Context, click.Parameter, str], Completions]
 
 
@@ -26,24 +29,50 @@ def completion(shell: str) -> None:
 
 
 def complete_names(path: ApiPath[list[T]], names_of: Callable[[T], Iterable[str]]) -> Complete:
-    """Return a function that completes the names of the objects at `path` of the API.
-
-    The returned function returns no names if the API call fails, because an error would disturb the user's input line.
-    """
+    """Return a function that completes the names of the objects at `path` of the API."""
 
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
-        try:
-            with closing(selected_client(ctx, may_prompt=False)) as client:
-                found = client.get(path)
-        except PyswarmError:
-            return []
-        names = {name for item in found for name in names_of(item)}
-        return [CompletionItem(name) for name in sorted(names) if name.startswith(incomplete)]
+        return matching((name for item in _read(ctx, path) for name in names_of(item)), incomplete)
 
     return complete
 
 
-complete_services = complete_names(ApiPath[list[api.Service]]("/services"), lambda service: [service["Spec"]["Name"]])
+def matching(names: Iterable[str], incomplete: str) -> Completions:
+    return [CompletionItem(name) for name in sorted(set(names)) if name.startswith(incomplete)]
+
+
+def _read(ctx: click.Context, path: ApiPath[list[T]]) -> list[T]:
+    """Return no objects if the API call fails, because an error would disturb the user's input line."""
+    try:
+        with closing(selected_client(ctx, may_prompt=False)) as client:
+            return client.get(path)
+    except PyswarmError:
+        return []
+
+
+def complete_services(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
+    """Complete the names of all services, and the short names of the project's."""
+    services = _read(ctx, _SERVICES)
+    return matching([*map(name_of, services), *_in_project(services)], incomplete)
+
+
+def complete_stack_or_services(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
+    """Complete `[STACK] [SERVICE...]` with stacks and short names."""
+    services = _read(ctx, _SERVICES)
+    if typed := ctx.params.get(param.name or ""):
+        return matching(short_names(services, typed[0]) or _in_project(services), incomplete)
+    stacks = filter(None, map(stack_of, services))
+    return matching([*stacks, *_in_project(services)], incomplete)
+
+
+def _in_project(services: Iterable[api.Service]) -> list[str]:
+    try:
+        stack = project_stack()
+    except PyswarmError:
+        return []
+    return short_names(services, stack) if stack else []
+
+
 complete_secrets = complete_names(files_path("secret"), lambda secret: [secret["Spec"]["Name"]])
 complete_configs = complete_names(files_path("config"), lambda config: [config["Spec"]["Name"]])
 complete_containers = complete_names(

@@ -9,10 +9,14 @@ import click
 
 FIRST_EXAMPLES = (
     "pyswarm init --ssh root@192.0.2.1    # create a cluster on this host",
-    "pyswarm stack deploy                 # deploy the compose file in this folder",
+    "pyswarm deploy                       # deploy the compose file in this folder",
     "pyswarm status                       # show what needs attention",
 )
 EXAMPLES = {
+    "deploy": ["pyswarm deploy -m 'Add coupons'", "pyswarm deploy web worker", "pyswarm deploy --stack shop-staging"],
+    "ps": ["pyswarm ps", "pyswarm ps shop web"],
+    "logs": ["pyswarm logs --follow --tail 10", "pyswarm logs --since 2h web worker"],
+    "run": ["pyswarm run web python manage.py createsuperuser", "pyswarm run -T web python - < script.py"],
     "check": ["pyswarm check", "pyswarm check 192.0.2.1"],
     "init": ["pyswarm init --advertise-addr 192.0.2.1", "pyswarm init --ssh root@192.0.2.1"],
     "migrate copy": ["pyswarm migrate copy", "pyswarm migrate copy --with-registry-auth"],
@@ -150,6 +154,7 @@ EXAMPLES = {
     "stack deploy": [
         "pyswarm stack deploy",
         "pyswarm stack deploy -c compose.yml --prune -m 'Add coupons' shop",
+        "pyswarm stack deploy shop web worker",
         "pyswarm stack deploy --pull --builder node",
     ],
     "stack plan": ["pyswarm stack plan --prune"],

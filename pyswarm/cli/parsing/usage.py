@@ -25,12 +25,10 @@ UNSUPPORTED_FLAGS: Mapping[str, frozenset[str]] = {
 
 _OTHER_WORDS = {
     "node drain": "node update --availability drain NODE",
-    "logs": "service logs SERVICE, or stack logs",
-    "run": "stack run SERVICE",
-    "ps": "service ps SERVICE, or stack ps",
     **dict.fromkeys(("restart", "service restart", "stack restart"), "service update --force SERVICE"),
     **dict.fromkeys(("stop", "service stop", "stack stop"), "service scale SERVICE=0"),
-    **dict.fromkeys(("up", "deploy", "stack up"), "stack deploy"),
+    **dict.fromkeys(("up", "stack up"), "stack deploy"),
+    **{name: f"stack {name}" for name in ("plan", "releases", "rollback")},
     **dict.fromkeys(("down", "stack down"), "stack rm STACK"),
     **dict.fromkeys(("service exec", "stack exec"), "pyswarm exec SERVICE"),
 }

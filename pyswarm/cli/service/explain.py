@@ -8,6 +8,7 @@ from pyswarm.cli.output.printing import aligned, print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import Choice
+from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.cli.service.arguments import service_argument
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.texts.findings import NOTE, findings_of, indented, labelled
@@ -36,6 +37,7 @@ task = Group(
 @explain_format_option
 @click.pass_obj
 def explain_service(client: Client, service: str, shown_as: str) -> None:
+    service = full_name(client, service)
     print_explanation(
         client.get(ApiPath[api.Explanation](path_to("/pyswarm/services", service) + "/explain")), shown_as
     )
@@ -46,6 +48,7 @@ def explain_service(client: Client, service: str, shown_as: str) -> None:
 @explain_format_option
 @click.pass_obj
 def explain_task(client: Client, task: str, shown_as: str) -> None:
+    task = full_name(client, task)
     print_explanation(client.get(ApiPath[api.Explanation](path_to("/pyswarm/tasks", task) + "/explain")), shown_as)
 
 

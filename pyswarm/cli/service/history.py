@@ -9,6 +9,7 @@ from pyswarm.cli.output.printing import aligned, print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import parse_moment
+from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.client.connection import ApiPath, Client, path_to
@@ -23,6 +24,7 @@ from pyswarm.common import api
 @click.pass_obj
 def history(client: Client, service: str, since: str, shown_as: str) -> None:
     query = {"since": parse_moment("since", since, time.time())}
+    service = full_name(client, service)
     found = client.get(ApiPath[api.History](path_to("/pyswarm/services", service) + "/history"), query)
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))

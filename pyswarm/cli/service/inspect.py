@@ -10,6 +10,7 @@ from core.units import format_duration, format_size
 from pyswarm.cli.output.printing import inspect_each
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
+from pyswarm.cli.parsing.short_names import full_names
 from pyswarm.cli.service.arguments import services_argument
 from pyswarm.cli.service.networks import network_names
 from pyswarm.cli.service.routes import route_lines
@@ -32,6 +33,8 @@ from pyswarm.common.references import LIST_KEY, NAME_KEY
 @inspect_format_option
 @click.pass_obj
 def inspect(client: Client, services: tuple[str, ...], pretty: bool, template: str) -> None:
+    services = full_names(client, services)
+
     def get(reference: str) -> api.Service:
         try:
             return client.get(path_to("/services", reference), {"insertDefaults": True})

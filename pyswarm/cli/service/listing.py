@@ -9,6 +9,7 @@ from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import filters_of, listing_flags
+from pyswarm.cli.parsing.short_names import full_names
 from pyswarm.cli.service.arguments import services_argument
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import natural_sort_key, short_id, short_image_name
@@ -45,7 +46,7 @@ def list_services(client: Client, filters: tuple[tuple[str, str], ...], template
 
 
 def print_services(services: Sequence[api.Service], template: str, quiet: bool) -> None:
-    rows = [_row(found) for found in sorted(services, key=lambda found: natural_sort_key(found["Spec"]["Name"]))]
+    rows = [service_row(found) for found in sorted(services, key=lambda found: natural_sort_key(found["Spec"]["Name"]))]
     print_listing(LISTING, rows, template, quiet)
 
 
@@ -54,6 +55,7 @@ def print_services(services: Sequence[api.Service], template: str, quiet: bool) 
 @task_flags
 @click.pass_obj
 def ps(client: Client, /, services: tuple[str, ...], filters: tuple[tuple[str, str], ...], **shown: FlagValue) -> None:
+    services = full_names(client, services)
     wanted = filters_of(filters)
     if "node" in wanted:
         wanted["node"] = {resolve_node(client, reference): True for reference in wanted["node"]}
@@ -97,7 +99,7 @@ def service_id(reference: str, by_id: Sequence[api.Service], by_name: Sequence[a
     return str([*exact, *with_prefix, ""][0])
 
 
-def _row(found: api.Service) -> Row:
+def service_row(found: api.Service) -> Row:
     mode, replicas = mode_and_replicas(found)
     if remark := replicas_remark(found):
         replicas = f"{replicas.partition(' ')[0]} ({remark})"

@@ -16,6 +16,7 @@ from pyswarm.cli.output.task_list import Names
 from pyswarm.cli.parsing.commands import F, FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import no_resolve_option, no_trunc_option, parse_moment
+from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import short_id
@@ -65,7 +66,7 @@ def log_flags(command: F) -> F:
 @log_flags
 @click.pass_obj
 def logs(client: Client, /, target: str, **given: FlagValue) -> None:
-    source = _find(client, target)
+    source = _find(client, full_name(client, target))
     if source.tty and not given["raw"]:
         raise click.ClickException("tty service logs only supported with --raw")
     print_logs(client, f"{source.path}/logs", source.slots, given, is_framed=not source.tty)

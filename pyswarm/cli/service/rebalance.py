@@ -11,6 +11,7 @@ from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import COUNT, filters_of
+from pyswarm.cli.parsing.short_names import full_names
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
@@ -43,6 +44,7 @@ def rebalance(
 ) -> None:
     if everything == bool(services):
         raise click.UsageError("name the services to rebalance, or give --all for all replicated services")
+    services = full_names(client, services)
     settings = {"MaxUnavailable": max_unavailable, "Order": "start-first" if start_first else "stop-first"}
     started: list[str] = []
 

@@ -7,6 +7,7 @@ from pyswarm.cli.output.printing import print_once, remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_scale
+from pyswarm.cli.parsing.short_names import full_name, full_names
 from pyswarm.cli.service.arguments import service_argument, services_argument
 from pyswarm.cli.service.families import check_scalable
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, share_data_option
@@ -36,6 +37,7 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool, share_data: bo
 
     def scale_one(target: str) -> None:
         name, _, count = target.partition("=")
+        name = full_name(client, name)
         scaled[name] = _scale(client, name, count, share_data)
         replicas = scaled[name]["Spec"]["Mode"].get("Replicated", {}).get("Replicas", int(count))
         click.echo(f"{name} scaled to {replicas}")
@@ -80,6 +82,7 @@ def _scale(client: Client, name: str, count: str, share_data: bool) -> api.Servi
 @quiet_progress_option
 @pass_waiting_client
 def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
+    service = full_name(client, service)
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if client.feature_level() < LEVEL_0_3:
         raise click.ClickException(
@@ -98,6 +101,7 @@ def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
 @click.option("--if-version", type=int, hidden=True, help="Refuse if the service has another version.")
 @pass_waiting_client
 def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version: int | None) -> None:
+    service = full_name(client, service)
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if if_version is not None:
         current["Version"]["Index"] = if_version
@@ -111,5 +115,6 @@ def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version
 @services_argument
 @click.pass_obj
 def remove(client: Client, services: tuple[str, ...]) -> None:
+    services = full_names(client, services)
     check_change(client, {"Removed": services}, print_once)
     remove_each(client, "/services", services)

@@ -6,6 +6,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
+from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.change import change_spec, unmatched_removals
 from pyswarm.cli.service.consent import offer_consent
@@ -58,6 +59,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 def update(client: Client, /, service: str, **given: FlagValue) -> None:
     if given["rollback"] and any(value for flag, value in given.items() if flag not in _ALLOWED_WITH_ROLLBACK):
         raise click.ClickException("other flags may not be combined with --rollback")
+    service = full_name(client, service)
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if given["replicas"] is not None and main_of(current["Spec"]):
         check_scalable(current["Spec"], given["replicas"])

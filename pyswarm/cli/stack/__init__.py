@@ -9,7 +9,7 @@ stack = Group(
         "config": ("pyswarm.cli.stack.show", "config", "Output the final config file, after merges and interpolations"),
         "deploy": ("pyswarm.cli.stack.deploy", "deploy", "Deploy a new stack or update an existing stack"),
         "explain": ("pyswarm.cli.stack.explain", "explain", "Show why services of the stack do not run as specified"),
-        "logs": ("pyswarm.cli.stack.logs", "logs", "Fetch the logs of all services in the stack"),
+        "logs": ("pyswarm.cli.stack.logs", "logs", "Fetch the logs of the stack's services"),
         "ls": ("pyswarm.cli.stack.show", "list_stacks", "List stacks"),
         "plan": ("pyswarm.cli.stack.plan", "plan", "Show what `deploy` would change"),
         "ps": ("pyswarm.cli.stack.show", "ps", "List the tasks in the stack"),

@@ -1,11 +1,22 @@
-"""`stack deploy`."""
+"""`stack deploy`, and its short form `deploy`."""
+
+from collections.abc import Mapping
 
 import click
 
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.service.consent import offer_consent
-from pyswarm.cli.stack.flags import deploy_options, files_options, options_of, read_stack, stack_argument
+from pyswarm.cli.stack.flags import (
+    KEYS_HELP,
+    deploy_options,
+    files_options,
+    keys_argument,
+    options_of,
+    read_stack,
+    stack_argument,
+    stack_option,
+)
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
@@ -13,6 +24,7 @@ from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import desired_stack
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, with_cluster_settings
 from pyswarm.client.deployment.routes import has_routes
+from pyswarm.client.deployment.subset import chosen_part
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.lookups import objects_of
 from pyswarm.client.retry import across_restarts
@@ -23,20 +35,36 @@ _IN_BACKGROUND = (
 )
 
 
-@command("deploy", "Deploy a new stack or update an existing stack.")
+@command("deploy", "Deploy a new stack or update an existing stack." + KEYS_HELP)
 @stack_argument
+@keys_argument
 @files_options
 @deploy_options
 @pass_waiting_client
 def deploy(client: Client, /, stack: str, **given: FlagValue) -> None:
+    _deploy(client, stack, given)
+
+
+@command("deploy", "Deploy the project in this folder, like `pyswarm stack deploy`." + KEYS_HELP)
+@keys_argument
+@stack_option
+@files_options
+@deploy_options
+@pass_waiting_client
+def deploy_project(client: Client, /, stack: str, **given: FlagValue) -> None:
+    _deploy(client, stack, given)
+
+
+def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
     options, console = options_of(given), Console(given["quiet"])
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
-    files = read_stack(given, stack)
+    files = read_stack(given, stack, wanted=options.services)
     options = with_cluster_settings(client, options, console)
     desired = across_restarts(
         lambda: desired_stack(client, files, stack, options, console), NOTHING_CHANGED, console.warn
     )
+    desired = chosen_part(client, desired, options.services, console)
     offer_consent(client, desired.services)
     if given["detach"] is None and (options.is_safe or has_routes(desired.services)):
         options = options._replace(wait=True)

@@ -6,15 +6,17 @@ from collections.abc import Collection, Mapping
 
 import click
 
+from core.errors import PyswarmError
 from core.settings.labels import STACK
 from core.settings.releases import SAFE, SWARM
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.parsing.commands import F, FlagValue
-from pyswarm.cli.parsing.completion import complete_names
+from pyswarm.cli.parsing.commands import Completions, F, FlagValue
+from pyswarm.cli.parsing.completion import complete_names, matching
 from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice, Switch
 from pyswarm.cli.service.flags import quiet_progress_option
+from pyswarm.client.compose.discovery import NoProject
 from pyswarm.client.compose.load import Stack, load, project_name
-from pyswarm.client.compose.project import NoProject
+from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
 from pyswarm.client.connection import ApiPath
@@ -48,10 +50,30 @@ def _stack_or_default(ctx: click.Context, param: click.Parameter, stack: str | N
 
 
 stack_argument = click.argument("stack", required=False, callback=_stack_or_default, shell_complete=complete_stacks)
+stack_option = click.option(
+    "--stack",
+    callback=_stack_or_default,
+    shell_complete=complete_stacks,
+    help="The stack (default: the project's name).",
+)
+
+
+def _complete_keys(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
+    try:
+        return matching(load(_paths(ctx.params), os.environ, profiles=["*"]).services, incomplete)
+    except PyswarmError:
+        return []
+
+
+keys_argument = click.argument("services", metavar="[SERVICE...]", nargs=-1, shell_complete=_complete_keys)
+KEYS_HELP = (
+    "\n\nWith SERVICE, such as web, only the named services change, with the migrations that they wait for and the "
+    "dependencies that are not deployed yet."
+)
 
 
 def _paths(given: Mapping[str, FlagValue]) -> list[str]:
-    return [path for text in given.get("files", ()) for path in text.split(",")]
+    return [path for text in given.get("files") or () for path in text.split(",")]
 
 
 def files_options(command: F) -> F:
@@ -82,7 +104,10 @@ def files_options(command: F) -> F:
 def read_stack(
     given: Mapping[str, FlagValue], name: str = "", interpolate: bool = True, wanted: Collection[str] = ()
 ) -> Stack:
-    """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error."""
+    """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error.
+
+    The services `wanted`, with short or full names, activate their profiles.
+    """
     paths = _paths(given)
     stack = load(
         paths,
@@ -93,7 +118,7 @@ def read_stack(
         name=name,
         directory=given["project_directory"] or "",
         env_files=given["env_files"],
-        wanted=wanted,
+        wanted={*wanted, *(service_name(name, key) for key in wanted)},
     )
     for warning in once_each((*stack.warnings, *check(stack))):
         print_text(warning, err=True)
@@ -198,9 +223,12 @@ def deploy_options(command: F) -> F:
 
 def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
     """Return the options for the values of the flags that `deploy_options` adds."""
+    if given["prune"] and given["services"]:
+        raise click.UsageError("--prune needs the whole stack: leave out the flag, or the names of the services")
     name_source = click.get_current_context().get_parameter_source("stack")
     return DeployOptions(
         has_default_name=name_source is not click.core.ParameterSource.COMMANDLINE,
+        services=given["services"],
         share_data=given["share_data"],
         prune=given["prune"],
         resolve_image=given["resolve_image"],

@@ -6,12 +6,21 @@ from core.settings.socket_mounts import service_notes
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
-from pyswarm.cli.stack.flags import deploy_options, files_options, options_of, read_stack, stack_argument
+from pyswarm.cli.stack.flags import (
+    KEYS_HELP,
+    deploy_options,
+    files_options,
+    keys_argument,
+    options_of,
+    read_stack,
+    stack_argument,
+)
 from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.desired import desired_stack, with_placeholder_ids
 from pyswarm.client.deployment.plan import plan_stack
 from pyswarm.client.deployment.releases import with_cluster_settings
+from pyswarm.client.deployment.subset import chosen_part
 from pyswarm.common import api
 
 CHANGES = 2
@@ -22,17 +31,21 @@ show_values_option = click.option(
 )
 
 
-@command("plan", "Show what `deploy` would change with the same flags. The exit code is 2 if there are changes.")
+@command(
+    "plan", "Show what `deploy` would change with the same flags. The exit code is 2 if there are changes." + KEYS_HELP
+)
 @stack_argument
+@keys_argument
 @files_options
 @deploy_options
 @show_values_option
 @click.pass_context
 def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
     client: Client = ctx.obj
-    files, console = read_stack(given, stack), Console()
+    files, console = read_stack(given, stack, wanted=given["services"]), Console()
     options = with_cluster_settings(client, options_of(given), console)
     desired = desired_stack(client, files, stack, options, console, intent="dry-run")
+    desired = chosen_part(client, desired, options.services, console)
     lines = plan_stack(client, desired, options, console, show_values)
     for line in lines or ["No changes."]:
         print_text(line)

@@ -12,11 +12,12 @@ from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.cli.service.listing import print_services
 from pyswarm.cli.stack.flags import files_options, read_stack, stack_argument
+from pyswarm.cli.stack.selection import SELECTION_HELP, select, selection_argument
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.formatting import natural_sort_key
-from pyswarm.client.lookups import objects_of, resolve_node
+from pyswarm.client.lookups import resolve_node
 
 LISTING = Listing(headings={"Name": "NAME", "Services": "SERVICES"}, raw={})
 
@@ -47,18 +48,19 @@ def services(client: Client, stack: str, filters: tuple[tuple[str, str], ...], t
         print_text(f"Nothing found in stack: {stack}", err=True)
 
 
-@command("ps", "List the tasks in the stack.")
-@stack_argument
+@command("ps", "List the tasks in the stack." + SELECTION_HELP)
+@selection_argument
 @task_flags
 @click.pass_obj
-def ps(client: Client, /, stack: str, filters: tuple[tuple[str, str], ...], **shown: FlagValue) -> None:
+def ps(client: Client, /, names: tuple[str, ...], filters: tuple[tuple[str, str], ...], **shown: FlagValue) -> None:
     query = filters_of(filters)
     if "node" in query:
         query["node"] = {resolve_node(client, reference): True for reference in query["node"]}
-    ids = {service["ID"]: True for service in objects_of(client, "services", stack)}
+    selection = select(client, names)
+    ids = {service["ID"]: True for service in selection.services}
     tasks = client.get("/tasks", {"filters": {**query, "service": ids}}) if ids else []
     if not tasks:
-        raise click.ClickException(f"nothing found in stack: {stack}")
+        raise click.ClickException(f"nothing found in stack: {selection.stack}")
     print_tasks(client, tasks, **shown)
 
 

@@ -11,6 +11,7 @@ from core.errors import PyswarmError
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import ENV, ENV_FILE
+from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
 from pyswarm.client.connection import ApiPath, Client, path_to, running_tasks_path
 from pyswarm.client.default_shell import SHELL
@@ -102,6 +103,9 @@ def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:
 
 def container_of(client: Client, target: str) -> str:
     """Return the id of the first running task if `target` is a service, else `target`. Raises ApiError."""
+    name = full_name(client, target)
+    if name != target and not _is_container_name(client, target):
+        target = name
     if service := unless_not_found(lambda: client.get(path_to("/services", target))):
         return str(client.get(running_tasks_path(service["Spec"]["Name"]))[0]["ID"])
     container = unless_not_found(lambda: client.get(ApiPath[api.Identified](f"{path_to('/containers', target)}/json")))
@@ -109,3 +113,11 @@ def container_of(client: Client, target: str) -> str:
     if container is None or (container["Id"].startswith(target) and full_name_of(client, target)):
         client.get(running_tasks_path(target))  # unless it names a task, this fails and suggests a similar name
     return target
+
+
+def _is_container_name(client: Client, name: str) -> bool:
+    """Return whether a container has exactly this name. A team's user reaches only the containers of tasks."""
+    if not client.is_admin:
+        return False
+    container = unless_not_found(lambda: client.get(ApiPath[api.Identified](f"{path_to('/containers', name)}/json")))
+    return container is not None and container.get("Name") == f"/{name}"

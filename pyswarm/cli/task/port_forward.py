@@ -17,6 +17,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed
+from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.client.connection import Client, running_tasks_path
 from pyswarm.client.two_way import Duplex
 
@@ -59,7 +60,7 @@ def _parse_port(text: str) -> int | None:
 @click.option("--address", default="127.0.0.1", show_default=True, help="Accept connections at this local address.")
 @click.pass_obj
 def port_forward(client: Client, target: str, ports: tuple[Ports, ...], address: str) -> None:
-    path = running_tasks_path(target)
+    path = running_tasks_path(full_name(client, target))
     first = client.get(path)[0]
     listening = _listen(address, ports)
     with selectors.DefaultSelector() as selector:

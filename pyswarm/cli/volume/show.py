@@ -11,6 +11,7 @@ from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, quiet_option
+from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.cli.volume.calls import TARGETS, complete_targets, print_problems, read_volume, volume_argument
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
@@ -38,7 +39,7 @@ _BACKUPS = Listing(
 def list_volumes(
     client: Client, everything: bool, filters: tuple[tuple[str, str], ...], template: str, quiet: bool
 ) -> None:
-    found = client.get(VOLUMES, {"filters": filters_of(filters), "all": everything})
+    found = client.get(VOLUMES, {"filters": filters_of(with_full_names(client, filters)), "all": everything})
     found.sort(key=lambda volume: (natural_sort_key(volume["Name"]), natural_sort_key(volume["Hostname"])))
     now = time.time()
     print_listing(_VOLUMES, [_row(volume, now) for volume in found], template, quiet)

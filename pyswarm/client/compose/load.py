@@ -8,6 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from core.words import shortened
 from pyswarm.client.compose.document import KeyWarning, Place, Table
 from pyswarm.client.compose.environment import Resolver
 from pyswarm.client.compose.names import service_name
@@ -116,7 +117,7 @@ def _unset_variables(places: Mapping[str, Place]) -> Iterator[str]:
     """Yield one warning for each file that uses variables without a value."""
     for file in dict.fromkeys(place.file for place in places.values()):
         first, *others = sorted((name for name in places if places[name].file == file), key=places.__getitem__)
-        more = ", ".join(f"{name} (line {places[name].line})" for name in others)
+        more = shortened(", ".join(f"{name} (line {places[name].line})" for name in others), 200)
         yield (
             f"{places[first]}: the variable {first} is not set, so it is empty{more and f'; so are {more}'}: write "
             f"`{first}=VALUE` in .env, or `${{{first}:-}}` if it may be empty"

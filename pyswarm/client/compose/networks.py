@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from core.model.network import ENCRYPTED, MTU
+from core.model.network import ENCRYPTED, MTU, is_encrypted
 from core.settings.sidecars import NETWORK
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.fixed_addresses import fixed_address, subnets_in_use
@@ -180,3 +180,13 @@ def _isolated(name: str, key: str) -> str:
 
 def _services(stack: Stack) -> Iterator[tuple[str, Section]]:
     return ((key, Section(table, f"services.{key}")) for key, table in stack.services.items())
+
+
+def demanded_protections(definition: Section) -> dict[str, str]:
+    """Return the keys that an existing network must fulfil, even an external one, each with what it demands."""
+    demands = {}
+    if definition.flag("internal"):
+        demands["internal"] = "internal"
+    if is_encrypted(definition.mapping("driver_opts")):
+        demands["driver_opts"] = "encrypted"
+    return demands

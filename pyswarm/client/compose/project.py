@@ -6,22 +6,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from core.errors import InvalidArgument
+from pyswarm.client.compose.discovery import standard_files
 from pyswarm.client.compose.document import MAX_LENGTH
 from pyswarm.client.compose.dotenv import MalformedLine, assignments
 from pyswarm.client.compose.readings import Readings
 from pyswarm.client.inputs.files import read_text
-
-_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-_OVERRIDES = (
-    "compose.override.yml",
-    "compose.override.yaml",
-    "docker-compose.override.yml",
-    "docker-compose.override.yaml",
-)
-
-
-class NoProject(InvalidArgument):
-    """No compose file is named, and none was found."""
 
 
 class Project(NamedTuple):
@@ -58,7 +47,7 @@ def find_project(
     if paths:
         return Project(paths, folder, variables)
     listed = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
-    paths = list(filter(None, listed)) or _standard_files(folder, warnings)
+    paths = list(filter(None, listed)) or standard_files(folder, warnings)
     found = folder if directory else _real(os.path.dirname(paths[0]))
     if has_default and found != folder:
         variables = with_dot_env(variables, found, warnings)
@@ -111,20 +100,3 @@ def _folder_of(path: str, warnings: list[str]) -> Path:
             "use --project-directory"
         )
     return folder
-
-
-def _standard_files(start: Path, warnings: list[str]) -> list[str]:
-    """Return the compose file and its override file in `start`, or in the closest folder above that has one."""
-    for folder in (start, *start.parents):
-        main, override = (
-            [os.path.relpath(folder / name) for name in names if os.path.exists(folder / name)]
-            for names in (_NAMES, _OVERRIDES)
-        )
-        if main:
-            chosen = [main[0], *override[:1]]
-            if unused := [*main[1:], *override[1:]]:
-                warnings.append(f"using {' and '.join(chosen)}, not {' or '.join(unused)}")
-            elif folder != start:
-                warnings.append(f"using {' and '.join(chosen)}")
-            return chosen
-    raise NoProject("specify a Compose file (with --compose-file): this folder and those above have no compose.yaml")

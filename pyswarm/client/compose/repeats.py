@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 
+from core.words import shortened
 from pyswarm.client.compose.document import KeyWarning, Place
 
 _IN_OBJECT = re.compile(r"(?:services|networks|volumes|secrets|configs)\.[^.]+\.?(.*)")
@@ -21,4 +22,4 @@ def once_each(warnings: Iterable[str]) -> Iterator[str]:
     for shown, places in groups.values():
         others = [f"line {at.line}" if at.file == places[0].file else str(at) for at in dict.fromkeys(places)][1:]
         line, newline, rest = shown.partition("\n")
-        yield f"{line} (also in {', '.join(others)}){newline}{rest}" if others else shown
+        yield f"{line} (also in {shortened(', '.join(others), 120)}){newline}{rest}" if others else shown

@@ -15,6 +15,7 @@ from pyswarm.client.compose.networks import (
     MODES,
     bridge_options,
     definition_of,
+    demanded_protections,
     is_ambiguous,
     is_on_host_network,
     links_of,
@@ -91,8 +92,9 @@ def _ignored_in(section: str, definition: Section) -> Iterator[str]:
             if key in parent:
                 yield _ignored(parent, key, f"{reason}: remove the key")
     if section != "volumes" and is_external(definition):  # an external volume with such keys is refused
+        checked = demanded_protections(definition) if section == "networks" else {}
         for key in definition.table:
-            if key not in ("external", "name") and not key.startswith("x-"):
+            if key not in ("external", "name", *checked) and not key.startswith("x-"):
                 yield _ignored(definition, key, f"the {section.removesuffix('s')} is external: remove the key")
 
 

@@ -70,12 +70,14 @@ class StackBuilds:
         check_daemon(client)
         inputs = _read_inputs(stack, desired.name, owners)
         jobs = {each: _Job(each) for each in inputs.values()}
-        for key, service in zip(stack.services, desired.services, strict=True):
+        keys = {service_name(desired.name, key): key for key in stack.services}
+        for service in desired.services:
+            key = keys[service["Name"]]
             if key in owners:
                 service["Labels"][IMAGE] = built_name(desired.name, key)
                 jobs[inputs[owners[key]]].services.append(service)
                 self.services.add(service["Name"])
-        self._jobs = list(jobs.values())
+        self._jobs = [job for job in jobs.values() if job.services]
         flags = [flag for flag, is_given in (("--no-cache", options.no_cache), ("--pull", options.pull)) if is_given]
         is_brief = options.is_safe and os.environ.get("BUILDKIT_PROGRESS") != "plain"
         self._building = Building(client, name_part(desired.name), options.builder, flags, reporter, is_brief)
@@ -97,14 +99,9 @@ class StackBuilds:
             if not job.stored
         ]
 
-    def run(self, only: str = "") -> None:
-        """Build and store the images, or `only` that of one service, and write them into the services.
-
-        Raises OperationFailed.
-        """
+    def run(self) -> None:
+        """Build and store the images, and write them into the services. Raises OperationFailed."""
         for job in self._jobs:
-            if only and all(service["Name"] != only for service in job.services):
-                continue
             with _failure_of(job.names):
                 labels: Mapping[str, str]
                 if job.stored:

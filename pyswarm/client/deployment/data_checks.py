@@ -30,7 +30,7 @@ def check_data(client: Client, desired: DesiredStack, options: DeployOptions, re
     files = desired.source
     in_checkout = _checkout_paths(desired) if not client.is_remote and options.project_paths != "node" else []
     proposal: api.Proposal = {
-        "Services": with_placeholder_ids(desired.services),
+        "Services": [*with_placeholder_ids(desired.services), *desired.left_alone],
         "ShareData": options.share_data,
         "Deployment": {
             "Stack": desired.name,

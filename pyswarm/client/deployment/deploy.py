@@ -18,7 +18,7 @@ from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
-from pyswarm.client.deployment.side_effects import restarted, warn_of_moves, warn_of_side_effects
+from pyswarm.client.deployment.side_effects import restarted, warn_of_edits, warn_of_moves, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.images.upload import across_managers
@@ -42,7 +42,9 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     )
     _warn_of_rights(desired, before, reporter)
     warn_of_overwrites(client, desired, before, options, reporter)
-    warn_of_side_effects(client, desired, restarted(client, desired, before), (), reporter)
+    replaced = restarted(client, desired, before)
+    warn_of_edits(client, desired, replaced, options, reporter)
+    warn_of_side_effects(client, desired, replaced, (), reporter)
     if options.is_safe:
         warn_of_moves(client, desired, before, reporter)
     response = options.has_releases and try_release(client, desired, headers, options, reporter)

@@ -23,6 +23,7 @@ from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Client, files_path
 from pyswarm.client.deployment.existing_networks import check_networks
+from pyswarm.client.deployment.mount_hints import uncopied_paths
 from pyswarm.client.deployment.node_paths import label_paths
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
@@ -53,11 +54,13 @@ class DesiredStack(NamedTuple):
     files: dict[str, list[api.SecretSpec]]
     services: list[api.ServiceSpec]
     source: Stack
-    """The files. Their services have the same order as `services`."""
+    """The files, with all their services."""
     copied: Copied
     """What the deployment copies from the project."""
     notes: Sequence[str] = ()
     """What each bind mount in the files means."""
+    left_alone: Sequence[api.ServiceSpec] = ()
+    """The present specs of the files' other services, if only some are deployed."""
 
 
 def desired_stack(
@@ -79,24 +82,27 @@ def desired_stack(
     services = [service_body(stack, name, key) for key in stack.services]
     copied = convert_project_paths(client, stack, name, services, options)
     existing = client.get("/services")
+    if options.copies_files(client.is_remote):
+        for warning in once_each(uncopied_paths(stack, name, existing)):
+            reporter.warn_once(warning)
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
     if options.is_safe:
         services = with_safe_defaults(services, stack, options.has_watch)
     for warning in () if options.is_safe else once_each(short_starts(stack)):
-        reporter.warn(warning)
+        reporter.warn_once(warning)
     deployed = {service["Spec"]["Name"] for service in existing}
     new_keys = [key for key in stack.services if service_name(name, key) not in deployed]
     for warning in once_each(unexpected_restarts(stack, new_keys)):
-        reporter.warn(warning)
+        reporter.warn_once(warning)
     for warning in (*copied.warnings, *on_nodes.warnings):
-        reporter.warn(f"WARNING: {warning}")
+        reporter.warn_once(f"WARNING: {warning}")
     desired = DesiredStack(name, networks, external, files, services, stack, copied, [*copied.notes, *on_nodes.notes])
     for service in desired.services:
         check_known_fields(client, service)
     _check_external(client, stack, desired)
     known_networks = client.get("/networks") if stack.networks else ()
     for warning in check_networks(stack, name, known_networks):
-        reporter.warn(warning)
+        reporter.warn_once(warning)
     _check_new_networks(client, stack, desired, known_networks)
     _check_existing(stack, desired, existing)
     specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}

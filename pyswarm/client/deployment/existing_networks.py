@@ -6,7 +6,7 @@ from typing import Literal
 from core.model.network import ENCRYPTED, is_encrypted
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name
-from pyswarm.client.compose.networks import network_body
+from pyswarm.client.compose.networks import demanded_protections, network_body
 from pyswarm.client.compose.section import Section
 from pyswarm.common import api
 
@@ -32,10 +32,12 @@ def check_networks(stack: Stack, name: str, existing: Sequence[api.Network]) -> 
             "a network cannot be changed: give it another name in the file, or remove its services and run "
             f"`pyswarm network rm {network['Name']}`"
         )
-        if definition.flag("internal") and not network["Internal"]:
-            definition.fail("internal", f"network {network['Name']} exists and is not internal; {advice}")
-        if is_encrypted(definition.mapping("driver_opts")) and not is_encrypted(network["Options"] or {}):
-            definition.fail("driver_opts", f"network {network['Name']} exists and is not encrypted; {advice}")
+        if is_external(definition):
+            advice = "remove this key to use the network as it is, or name another one"
+        fulfils = {"internal": network["Internal"], "driver_opts": is_encrypted(network["Options"] or {})}
+        for setting, demand in demanded_protections(definition).items():
+            if not fulfils[setting]:
+                definition.fail(setting, f"network {network['Name']} exists and is not {demand}; {advice}")
         if not is_external(definition) and (
             different := ", ".join(_differences(network_body(stack, name, key), network))
         ):

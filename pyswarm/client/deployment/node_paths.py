@@ -15,6 +15,7 @@ from core.settings.paths import (
     parse_options,
 )
 from core.settings.socket_mounts import normal_path
+from core.words import shortened
 from pyswarm.client.compose.binds import Bind, bind_mounts, subject
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.relative_paths import absolute
@@ -94,7 +95,7 @@ def _checked_binds(binds: Sequence[Bind], services: Sequence[api.ServiceSpec]) -
 
 def _line(meaning: str, binds: Sequence[Bind]) -> str:
     mounts = ", ".join(dict.fromkeys(f"{bind.source} at {bind.target}" for bind in binds))
-    return f"{subject(bind.service for bind in binds)} {mounts}: {meaning}"
+    return f"{subject(bind.service for bind in binds)} {shortened(mounts, 500)}: {meaning}"
 
 
 def _bind_mounts(specs: Sequence[api.ServiceSpec]) -> Mapping[tuple[str, str], api.Mount]:

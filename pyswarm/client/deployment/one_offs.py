@@ -9,12 +9,12 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import with_cluster_settings
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.deployment.subset import limited_to
 from pyswarm.client.deployment.supporting_objects import create_objects
 from pyswarm.client.images.upload import across_managers
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.common import api
-from pyswarm.common.references import NAME_KEY, NOUNS, file_references
 
 
 def spec_from_files(
@@ -25,12 +25,13 @@ def spec_from_files(
     Store its image, files, networks, secrets and configs. No service changes.
     """
     desired = desired_stack(client, stack, stack.deployed_as, options, reporter, intent="run")
-    spec = next(spec for spec in desired.services if spec["Name"] == service_name(desired.name, key))
+    desired = limited_to(desired, [service_name(desired.name, key)], with_routes=False)
+    (spec,) = desired.services
     settings = with_cluster_settings(client, options, reporter)
 
     def upload() -> StackBuilds:
         builds = StackBuilds(client, desired, settings, reporter)
-        builds.run(only=spec["Name"])
+        builds.run()
         for archive in desired.copied.archives:
             store_archive(client, archive, reporter.start_progress(), reporter.warn_once)
         return builds
@@ -39,15 +40,5 @@ def spec_from_files(
     headers = prepare_services(
         client, [spec], services_by_name(client, desired.name), builds.services, options, reporter
     )
-    networks = {network["Target"] for network in spec["TaskTemplate"].get("Networks") or ()}
-    needed = desired._replace(
-        services=[spec],
-        networks=[network for network in desired.networks if network["Name"] in networks],
-        files={noun: [body for body in desired.files[noun] if body["Name"] in _used(spec, noun)] for noun in NOUNS},
-    )
-    create_objects(client, needed, reporter)
+    create_objects(client, desired, reporter)
     return spec, headers[spec["Name"]]
-
-
-def _used(spec: api.ServiceSpec, noun: str) -> set[str]:
-    return {reference[NAME_KEY[noun]] for kind, reference in file_references(spec) if kind == noun}

@@ -11,6 +11,8 @@ DEFAULT_TIMEOUT = 600 * SECOND
 class DeployOptions(NamedTuple):
     prune: bool = False
     """Whether to remove the stack's services that are no longer in the files."""
+    services: tuple[str, ...] = ()
+    """The short or full names of the services to deploy; empty for all."""
     resolve_image: Literal["always", "changed", "never"] = "always"
     """When to read an image's digest from its registry."""
     with_registry_auth: bool = False

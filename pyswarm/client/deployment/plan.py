@@ -15,7 +15,13 @@ from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
 from pyswarm.client.deployment.releases import try_release
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.side_effects import compare, restarted, warn_of_moves, warn_of_side_effects
+from pyswarm.client.deployment.side_effects import (
+    compare,
+    restarted,
+    warn_of_edits,
+    warn_of_moves,
+    warn_of_side_effects,
+)
 from pyswarm.client.deployment.stack_images import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
@@ -46,7 +52,9 @@ def plan_stack(
     known = [item for item in desired.services if item["Name"] in existing]
     prepare_services(client, known, existing, builds.services, options, reporter)
     tried = options.has_releases and try_release(client, desired, {}, options, reporter, is_dry_run=True)
-    warn_of_side_effects(client, desired, restarted(client, desired, existing), known, reporter)
+    replaced = restarted(client, desired, existing)
+    warn_of_edits(client, desired, replaced, options, reporter)
+    warn_of_side_effects(client, desired, replaced, known, reporter)
     if options.is_safe:
         warn_of_moves(client, desired, existing, reporter)
     for text in early_removals(tried.get("Release") if tried else None):

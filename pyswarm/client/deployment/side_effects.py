@@ -7,6 +7,8 @@ from itertools import starmap
 from core.settings.hazards import HazardCode
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
+from pyswarm.client.deployment.mount_hints import hint_about_edits, mounted_in_place
+from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import outage_of_restart, outages_of_moves, outages_of_networks
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.failover import Effect
@@ -52,7 +54,7 @@ def warn_of_side_effects(
     reporter: Reporter,
 ) -> None:
     """Warn of the outages of the services `replaced`, and of the unnamed volumes of these and of `others`."""
-    specs = {spec["Name"]: spec for spec in desired.services}
+    specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
     checked = list(replaced)
     checked += [other for other in others if other not in replaced and not is_job(other)]
     if not checked:
@@ -77,10 +79,26 @@ def warn_of_moves(
 ) -> None:
     """Warn of the outages from routes, ports and networks that change their services."""
     current = specs_of(existing)
-    specs = {spec["Name"]: spec for spec in desired.services}
+    specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
     networks = network_names(client) if current else {}
     for text in (*outages_of_moves(current, specs), *outages_of_networks(current, specs, networks)):
         reporter.warn(text)
+
+
+def warn_of_edits(
+    client: Client,
+    desired: DesiredStack,
+    replaced: Sequence[api.ServiceSpec],
+    options: DeployOptions,
+    reporter: Reporter,
+) -> None:
+    """Report edited files that are mounted in place, except for the services `replaced`."""
+    if client.is_remote or options.copies_files(client.is_remote):
+        return
+    staying = {spec["Name"] for spec in desired.services if spec not in replaced and not is_job(spec)}
+    binds = mounted_in_place(desired.source, desired.name, staying)
+    if binds and (hint := hint_about_edits(binds, _running_tasks(client, desired.name))):
+        reporter.warn(hint)
 
 
 def _running_tasks(client: Client, stack: str) -> dict[str, list[api.Task]]:

@@ -82,7 +82,8 @@ class Convergence:
         self._failed = False
         if self._converged_at is None:
             self._converged_at = now
-        remaining = _monitor(service) - (now - self._converged_at)
+        monitor = _monitor(service) if status["Total"] else 0
+        remaining = monitor - (now - self._converged_at)
         if remaining > 0 or status["Phase"] not in _SETTLED:
             seconds = max(math.ceil(remaining), 1)
             return Report([Line(VERIFY, f"Waiting {seconds} seconds to verify that tasks are stable...")])

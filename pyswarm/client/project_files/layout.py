@@ -42,7 +42,9 @@ class Use(NamedTuple):
 
     @property
     def looks_like_file(self) -> bool:
-        return bool(self.source.suffix or self.target.suffix)
+        """Whether a name has an extension. Folders have endings too, as in `sites.d` and `php8.3`."""
+        endings = (path.suffix.removeprefix(".") for path in (self.source, self.target))
+        return any(ending not in ("", "d") and not ending.isdecimal() for ending in endings)
 
 
 class Placed(NamedTuple):

@@ -315,8 +315,13 @@ def _content_of(bind: Bind, is_in_volume: bool) -> Content:
         bind.section.fail("", f"{bind.source} is a socket, pipe or device, which cannot be copied: {_ON_NODE}")
     if bind.read_only or is_in_volume:
         return Content.FILE if bind.read_only else Content.DATA_FILE
-    with open(bind.source, "rb") as file:
-        return Content.DATA_FILE if file.read(len(_DATABASE)) in (_DATABASE, b"") else Content.FILE
+    return Content.DATA_FILE if is_data_file(bind.source) else Content.FILE
+
+
+def is_data_file(path: str) -> bool:
+    """Return whether the file is empty or a database. Raises OSError."""
+    with open(path, "rb") as file:
+        return file.read(len(_DATABASE)) in (_DATABASE, b"")
 
 
 def _is_empty(folder: str | PurePosixPath) -> bool:

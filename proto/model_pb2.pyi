@@ -5917,6 +5917,7 @@ class ReleaseOptions(_message.Message):
     BY_FIELD_NUMBER: _builtins.int
     ORIGIN_FIELD_NUMBER: _builtins.int
     COMMIT_TIME_FIELD_NUMBER: _builtins.int
+    IS_RESTART_FIELD_NUMBER: _builtins.int
     is_ordered: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -5927,6 +5928,7 @@ class ReleaseOptions(_message.Message):
     client_host: _builtins.str
     by: _builtins.str
     commit_time: _builtins.int
+    is_restart: _builtins.bool
     @_builtins.property
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5946,10 +5948,11 @@ class ReleaseOptions(_message.Message):
         by: _builtins.str = ...,
         origin: Global___Origin | None = ...,
         commit_time: _builtins.int = ...,
+        is_restart: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "keep_paused", b"keep_paused", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "keep_paused", b"keep_paused", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6432,6 +6435,7 @@ class ReleaseRequest(_message.Message):
     RUN_JOBS_FIELD_NUMBER: _builtins.int
     CREDENTIALS_FIELD_NUMBER: _builtins.int
     TTL_FIELD_NUMBER: _builtins.int
+    RESTARTED_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     prune: _builtins.bool
     is_rollback: _builtins.bool
@@ -6450,6 +6454,8 @@ class ReleaseRequest(_message.Message):
     def configs(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConfigSpec]: ...
     @_builtins.property
     def credentials(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def restarted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -6465,10 +6471,11 @@ class ReleaseRequest(_message.Message):
         run_jobs: _builtins.bool = ...,
         credentials: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         ttl: _builtins.int | None = ...,
+        restarted: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "options", b"options", "ttl", b"ttl"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "configs", b"configs", "credentials", b"credentials", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack", "ttl", b"ttl"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "configs", b"configs", "credentials", b"credentials", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "restarted", b"restarted", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack", "ttl", b"ttl"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ttl: _TypeAlias = _typing.Literal["ttl"]  # noqa: Y015
     _WhichOneofArgType__ttl: _TypeAlias = _typing.Literal["_ttl", b"_ttl"]  # noqa: Y015

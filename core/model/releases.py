@@ -39,6 +39,8 @@ class ReleaseOptions:
     """Like `Service.changed_by`."""
     origin: Origin | None = None
     commit_time: int = 0
+    is_restart: bool = False
+    """Whether the release replaces tasks, and keeps the services' settings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +165,7 @@ class WantedService:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseRequest:
-    """A deployment, or a rollback if `is_rollback` is set."""
+    """A deployment, a rollback (`is_rollback`) or a restart (`options.is_restart`)."""
 
     stack: str = ""
     options: ReleaseOptions = field(default_factory=ReleaseOptions)
@@ -181,6 +183,8 @@ class ReleaseRequest:
     """The registries' credentials for a rollback, by the names of the services."""
     ttl: int | None = None
     """The time after which the leader removes the stack; 0 ends an earlier ttl."""
+    restarted: tuple[str, ...] = ()
+    """The names of the services of a restart; empty for all that run."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,7 @@ class Action(StrEnum):
     UPDATE = "update"
     REMOVE = "remove"
     RUN = "run"
-    """The spec stays, but a one-shot service runs again, or the update of an earlier release continues."""
+    """The spec stays, but the service restarts or runs again, or the update of an earlier release continues."""
     KEEP = "keep"
     SKIP = "skip"
     """A rollback leaves a one-shot service alone."""

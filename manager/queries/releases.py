@@ -43,6 +43,11 @@ def releases_of(view: View, stack: str) -> list[Release]:
     return sorted(view.find(Release, "stack", stack), key=lambda release: -release.number)
 
 
+def without_restarts(releases: Sequence[Release]) -> list[Release]:
+    """Return the deployments and rollbacks. A restart is no version of its stack."""
+    return [release for release in releases if not release.options.is_restart]
+
+
 def newest_release(view: View, stack: str) -> Release | None:
     return next(iter(releases_of(view, stack)), None)
 
@@ -142,7 +147,7 @@ def last_change(releases: Sequence[Release]) -> Release | None:
 def restorable(view: View, releases: Sequence[Release]) -> list[Release]:
     """Return those of a stack's releases that a rollback with a number can restore."""
     history = (view.cluster and view.cluster.spec.release_history) or 0
-    kept = [item for item in releases if item.state == State.SUCCEEDED and item.has_specs][:history]
+    kept = [item for item in without_restarts(releases) if item.state == State.SUCCEEDED and item.has_specs][:history]
     return [item for item in kept if _has_images(view, item)]
 
 

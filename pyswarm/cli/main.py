@@ -23,6 +23,7 @@ _SECTIONS: dict[str, Lazy] = {
         "deploy": ("pyswarm.cli.stack.deploy", "deploy_project", "Deploy the compose file, or some of its services"),
         "ps": ("pyswarm.cli.stack.overview", "overview", "List the services with their states"),
         "logs": ("pyswarm.cli.stack.logs", "logs", "Fetch the logs of all services, or of some"),
+        "restart": ("pyswarm.cli.stack.restart", "restart", "Restart all services or some, like a deployment"),
         "run": ("pyswarm.cli.stack.run", "run", "Run a command once in a new container of a service"),
     },
     "Deploy": {

@@ -17,6 +17,9 @@ Under the policy `safe`, a release has a `watch`, and takes nothing away before 
 old tasks (`manager/routing/switch.py`), removals come last (`removals.py`), and a renamed service gets its routes and
 ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, and ends the watch.
 
+A restart raises `force_update` in the present specs, and its revert lowers it again (`restarts.py`). Other releases
+keep that counter, and look past restarts for the stack's earlier state.
+
 `Release.backups` records which backups a release has requested before its migration, and then their snapshots
 (`backups.py`). No service gets its spec until all are complete.
 

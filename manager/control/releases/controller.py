@@ -12,7 +12,15 @@ from manager.control.releases.renames import end_handovers
 from manager.control.releases.steps import Leader, Routing, advance
 from manager.control.releases.watch import Watches
 from manager.queries.nodes import is_silent
-from manager.queries.releases import active_release, expiry_of, last_change, releases_of, restorable, services_of
+from manager.queries.releases import (
+    active_release,
+    expiry_of,
+    last_change,
+    releases_of,
+    restorable,
+    services_of,
+    without_restarts,
+)
 from manager.routing.canary import Traffic
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
 
@@ -143,7 +151,7 @@ def _tidy(tx: Transaction, stack: str, now: int) -> None:
 
 def _needed_ids(view: View, releases: Sequence[Release]) -> set[str]:
     """Return the ids of those of a stack's releases whose specs must stay."""
-    needed = [*releases[:1], last_change(releases), *restorable(view, releases)]
+    needed = [*releases[:1], *without_restarts(releases)[:1], last_change(releases), *restorable(view, releases)]
     if releases and releases[0].state in ACTIVE:
         needed.append(last_change(releases[1:]))  # it is the last change again after a revert
     return {release.id for release in needed if release is not None}

@@ -46,6 +46,8 @@ def next_expiry(
     view: View, request: ReleaseRequest, former: Expiry | None, specs: Iterable[ServiceSpec], now: int
 ) -> Expiry | None:
     """Return the stack's expiry after the request, which gives it `specs`. Raise an error if its ttl is refused."""
+    if request.options.is_restart:
+        return former
     stack, ttl = request.stack, former.ttl if former and request.is_rollback else request.ttl
     if former and ttl is None:
         raise FailedPrecondition(

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from core.model import Release, TaskState
 from core.settings.updates import MAX_SWITCHED
+from manager.control.releases.restarts import force_update_of
 from manager.queries.releases import changed_services, services_of, unpacked
 from manager.queries.tasks import replaces_tasks
 from manager.state.store import View
@@ -20,7 +21,8 @@ def outgoing_tasks(view: View, release: Release) -> tuple[str, ...]:
             continue
         tasks = [task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING]
         if member.name in wanted:
-            new_spec = replace(wanted[member.name].task, force_update=service.spec.task.force_update)
+            spec = wanted[member.name]
+            new_spec = replace(spec.task, force_update=force_update_of(release, spec, service))
             tasks = [task for task in tasks if replaces_tasks(task.spec, new_spec)]
         if len(tasks) <= MAX_SWITCHED:
             found += [task.id for task in tasks]

@@ -18,6 +18,7 @@ from manager.control.releases.backups import planned_backups
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
 from manager.control.releases.removals import with_removal_times
+from manager.control.releases.restarts import restarted_specs
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
@@ -34,6 +35,7 @@ from manager.queries.releases import (
     restorable,
     services_of,
     unpacked,
+    without_restarts,
 )
 from manager.queries.teams import keeps_credentials
 from manager.routing.route_checks import with_route_ports
@@ -56,8 +58,9 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
     """Return the release for a request, without an id. The request's networks, secrets and configs must exist."""
     releases = releases_of(view, request.stack)
     services = services_of(view, request.stack)
-    goal = _goal_of_rollback(view, request, services) if request.is_rollback else _goal(view, request, services)
-    inherited = _inherited(releases[0], services) if releases else {}
+    goal = _goal(view, request, services)
+    versions = without_restarts(releases)
+    inherited = _inherited(versions[0], services) if versions and not request.options.is_restart else {}
     plan = _Plan(view, request, goal, services, inherited)
     changed = plan.changed
     watch = None
@@ -76,7 +79,7 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
         is_rollback=request.is_rollback,
         rollback_to=goal.rollback_to,
         undoes=goal.undoes,
-        previous=next((item.number for item in releases if item.state == State.SUCCEEDED), 0),
+        previous=next((item.number for item in versions if item.state == State.SUCCEEDED), 0),
         backups=planned_backups(view, changed, plan.wanted.values()),
         watch=watch,
     )
@@ -103,9 +106,8 @@ class _Plan:
         self.earlier: dict[str, ServiceSpec] = {}
         self.changed: list[ReleasedService] = []
         self.kept: list[ReleasedService] = []
-        marked = {name for name, service in services.items() if service.release and service.release.is_one_shot}
         # Only new files can turn a one-shot service into another kind.
-        former_one_shots = (marked | _one_shots(current.values())) - self._after.keys()
+        former_one_shots = _present_one_shots(services) - self._after.keys()
         one_shots = _one_shots(self.wanted.values()) | former_one_shots
         for name in sorted({*self.wanted, *current, *inherited}):
             self._add(name, services.get(name), name in one_shots)
@@ -114,6 +116,8 @@ class _Plan:
         had_completed = service is not None and ran_to_completion(self._view, service)
         runs_once = is_one_shot or had_completed
         action = _action(self._view, self.wanted.get(name), service, is_one_shot, name in self._goal.specs)
+        if self._request.options.is_restart and name in self._goal.specs:
+            action = Action.RUN
         if runs_once and self._request.is_rollback and not self._request.run_jobs:
             action = _WITHOUT_RUN.get(action, action)
         earlier = self._earlier_spec(name, service, action, runs_once)
@@ -192,6 +196,11 @@ def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
     }
 
 
+def _present_one_shots(services: Mapping[str, Service]) -> set[str]:
+    marked = {name for name, service in services.items() if service.release and service.release.is_one_shot}
+    return marked | _one_shots([service.spec for service in services.values()])
+
+
 def _counts_as_good(release: Release) -> bool:
     """Return whether the release has succeeded. One without a revert or a timeout counts as good until it fails."""
     is_unwatched = release.options.revert == Revert.NEVER and not release.options.timeout
@@ -210,6 +219,16 @@ def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, Serv
 
 
 def _goal(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
+    if request.options.is_restart:
+        return _Goal(restarted_specs(view, request, services, _present_one_shots(services)), removed=())
+    if request.restarted:
+        raise InvalidArgument("only a restart can name services to restart")
+    if request.is_rollback:
+        return _goal_of_rollback(view, request, services)
+    return _goal_of_deployment(view, request, services)
+
+
+def _goal_of_deployment(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
     specs: dict[str, ServiceSpec] = {}
     for spec in (item.spec for item in request.services):
         with about_service(spec.name):
@@ -265,6 +284,8 @@ def _goal_of_release(view: View, stack: str, number: int, services: Mapping[str,
     kept = restorable(view, releases)
     if target not in kept:
         reason = "it is no longer kept" if target.state == State.SUCCEEDED else "it has not succeeded"
+        if target.options.is_restart:
+            reason = "it is only a restart"
         others = f"choose {', '.join(str(item.number) for item in kept)}"
         advice = others if kept else "to keep future releases, run `pyswarm update --release-history 5`"
         raise FailedPrecondition(f"release {number} of {stack} cannot be restored, because {reason}: {advice}")

@@ -11,7 +11,7 @@ from core.settings.labels import STACK
 from core.settings.releases import Action, Revert, State
 from manager.control.releases.one_shots import ran_to_completion
 from manager.orchestrator.start_conditions import wait_reason
-from manager.queries.releases import is_first, releases_of
+from manager.queries.releases import is_first, releases_of, without_restarts
 from manager.queries.sidecars import is_sidecar
 from manager.state.store import Transaction, View
 
@@ -53,7 +53,7 @@ def _is_undone(view: View, service: Service, is_awaited: bool) -> bool:
     """Return whether the service has the spec of a release that was reverted or rolled back."""
     if service.release is None:
         return False
-    releases = releases_of(view, service.spec.labels.get(STACK, ""))
+    releases = without_restarts(releases_of(view, service.spec.labels.get(STACK, "")))
     for release in releases:
         if release.id == service.release.id:
             return not (service.release.is_revert or _keeps_its_specs(release))

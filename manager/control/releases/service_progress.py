@@ -21,6 +21,7 @@ from core.settings.releases import NO_LIMIT, Action, Cause, Progress, State
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.control.releases.one_shots import is_busy
+from manager.control.releases.restarts import force_update_of
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
 from manager.diagnosis.remedies import exceeded_default, has_failed, reason_of
 from manager.diagnosis.status import skipped_slots
@@ -173,7 +174,9 @@ class ServiceJudge:
         return next((members.why_needed(view, task) for task in outdated), "")
 
     def _is_rolled_back(self) -> bool:
-        return not has_same_settings(self._spec, self._service.spec)
+        service = self._service
+        is_restart_undone = service.spec.task.force_update < force_update_of(self._release, self._spec, service)
+        return is_restart_undone or not has_same_settings(self._spec, service.spec)
 
     def _has_failed_tasks(self) -> bool:
         slots = self._status.slots

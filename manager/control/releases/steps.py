@@ -19,6 +19,7 @@ from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.planning import with_credentials
 from manager.control.releases.progress import READY, Judge, needs_revert, stalled
 from manager.control.releases.renames import hand_over, takes_over
+from manager.control.releases.restarts import force_update_of
 from manager.control.releases.service_progress import Verdict, is_past_timeout
 from manager.control.releases.watch import Watches, withdraw_names
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
@@ -228,14 +229,15 @@ def _update(
     is_revert = release.state == State.REVERTING
     if is_revert:
         spec = with_credentials(spec, current=service.spec, view=tx)
-    force_update = service.spec.task.force_update
+    force_update = force_update_of(release, spec, service)
     if member.is_one_shot and _must_run_again(tx, service, spec):
         force_update += 1
     spec = replace(spec, task=replace(spec.task, force_update=force_update))
     is_return = is_revert or release.is_rollback
+    is_forced = force_update != service.spec.task.force_update
     if not is_return or member.is_one_shot:
         store_spec(tx, service, spec, now, _author_of(release), with_stack=True)
-    elif not is_same_spec(spec, service.spec) or state_of(service) in HALTED:
+    elif is_forced or not is_same_spec(spec, service.spec) or state_of(service) in HALTED:
         restore_spec(tx, service, spec, now, _author_of(release), with_stack=True)
 
 

@@ -73,7 +73,7 @@ def check_release(tx: Transaction, release_id: str, request: ReleaseRequest, ids
         raise InvalidArgument(f"invalid revert {request.options.revert!r}: use {', '.join(Revert)}")
     if len(dump(request.options)) > _MAX_OPTIONS:
         raise InvalidArgument(f"a release's message and options can have {format_size(_MAX_OPTIONS)}: shorten them")
-    if not (request.services or request.is_rollback):
+    if not (request.services or request.is_rollback or request.options.is_restart):
         raise InvalidArgument("a release needs at least one service")
     result = submit_release(tx, release_id, request, ids, now)
     rotated = [item.name for item in result.objects if item.kind == noun_of(Secret)]
@@ -94,9 +94,15 @@ def check_release(tx: Transaction, release_id: str, request: ReleaseRequest, ids
 
 
 def check_rollback_names(release: Release) -> None:
-    """Raise FailedPrecondition if a rollback changes a service that has the stack's label, but not its prefix."""
-    for member in changed_services(release) if release.is_rollback else ():
-        if not has_prefix(release.stack, member.name):
+    """Raise FailedPrecondition if a rollback or restart changes a service that has only the stack's label."""
+    for member in changed_services(release):
+        if has_prefix(release.stack, member.name):
+            continue
+        if release.options.is_restart:
+            raise FailedPrecondition(
+                f"cannot restart {member.name}, because its name is outside the stack. Name the other services"
+            )
+        if release.is_rollback:
             raise FailedPrecondition(
                 f"cannot return to the earlier state of {release.stack}, because the name of its service "
                 f"{member.name} is outside the stack. Deploy the earlier files instead"

@@ -25,7 +25,7 @@ UNSUPPORTED_FLAGS: Mapping[str, frozenset[str]] = {
 
 _OTHER_WORDS = {
     "node drain": "node update --availability drain NODE",
-    **dict.fromkeys(("restart", "service restart", "stack restart"), "service update --force SERVICE"),
+    "service restart": "pyswarm restart SERVICE, or service update --force SERVICE",
     **dict.fromkeys(("stop", "service stop", "stack stop"), "service scale SERVICE=0"),
     **dict.fromkeys(("up", "stack up"), "stack deploy"),
     **{name: f"stack {name}" for name in ("plan", "releases", "rollback")},

@@ -14,6 +14,7 @@ stack = Group(
         "plan": ("pyswarm.cli.stack.plan", "plan", "Show what `deploy` would change"),
         "ps": ("pyswarm.cli.stack.show", "ps", "List the tasks in the stack"),
         "releases": ("pyswarm.cli.stack.releases", "releases", "List the stack's releases"),
+        "restart": ("pyswarm.cli.stack.restart", "restart", "Restart all services or some, like a deployment"),
         "rm": ("pyswarm.cli.stack.remove", "remove", "Remove one or more stacks"),
         "rollback": ("pyswarm.cli.stack.rollback", "rollback", "Return the stack to an earlier release"),
         "run": ("pyswarm.cli.stack.run", "run", "Run a command once in a new container of a service"),

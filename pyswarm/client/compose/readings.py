@@ -31,7 +31,7 @@ class Readings:
 
     def warn(self, place: Place, key: str, difference: Difference) -> None:
         chosen, has = ("`docker stack`", "has") if self.like_docker else ("Compose", "has no")
-        file = "the file" if place.file == self.file else self.file
+        file = "the file" if place.file == self.file else "its compose file"  # several may share an env file
         both = f"`docker stack` {difference.docker}, but Compose {difference.compose}"
         reason = f'read as by {chosen}, because {file} {has} `version: "3..."`'
         self.warnings.append(KeyWarning(place, key, f"{both}; {reason}"))

@@ -31,6 +31,8 @@ class DeployOptions(NamedTuple):
     """Whether the cluster's releases store their project's origin and commit time. `with_cluster_settings` sets it."""
     has_watch: bool = False
     """Whether the cluster's releases can keep old tasks during their watch. `with_cluster_settings` sets it."""
+    has_restarts: bool = False
+    """Whether the cluster's releases can restart services. `with_cluster_settings` sets it."""
     has_default_name: bool = False
     """Whether the command does not name the stack."""
     share_data: bool = False

@@ -28,7 +28,8 @@ def warn_of_overwrites(
     if not existing or not options.has_releases:
         return
     path = ApiPath[list[api.Release]](path_of(desired.name, "releases"))
-    releases = unless_not_found(lambda: client.get(path)) or []
+    listed = unless_not_found(lambda: client.get(path)) or []
+    releases = [release for release in listed if not release.get("IsRestart")]
     for warning in _scaling_warnings(client, desired, existing, releases):
         reporter.warn(f"WARNING: {warning}")
     source = _source_of_present_state(releases)

@@ -44,6 +44,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         policy=policy,
         has_releases=level >= LEVEL_0_4,
         stores_origin=level >= LEVEL_0_5,
+        has_restarts=level >= LEVEL_0_5,
         has_watch=level >= LEVEL_0_5,
     )
     if policy == SAFE:

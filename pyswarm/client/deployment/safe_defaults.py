@@ -96,16 +96,16 @@ def _asks_for_batches(spec: api.ServiceSpec, table: Table) -> bool:
 def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:
     template, options = spec["TaskTemplate"], _run_options(spec)
     networks = template.get("Networks") or ()
-    if any(port.get("PublishMode") == "host" for port in spec["EndpointSpec"].get("Ports") or ()):
+    if any(port.get("PublishMode") == "host" for port in spec.get("EndpointSpec", {}).get("Ports") or ()):
         yield "only one task of a node can have a port in mode host. Publish it in mode ingress"
     if any(network["Target"] == "host" for network in networks):
         yield "two tasks would use the same ports of the host's network. Use `ports` instead"
     if any(network.get("IPv4Address") for network in networks):
         yield "only one task can have its fixed address. Let clients use its name"
-    reserved = template["Resources"].get("Reservations") or {}
+    reserved = template.get("Resources", {}).get("Reservations") or {}
     if options.get("Devices") or options.get("Gpus") or reserved.get("GenericResources"):
         yield f"it uses a device. If two tasks may use it, set `order: {START_FIRST}` in `deploy.update_config`"
-    if template["Placement"].get("MaxReplicas"):
+    if template.get("Placement", {}).get("MaxReplicas"):
         yield "`max_replicas_per_node` may leave no room for a second task. Remove it"
     if spec["Labels"].get("pyswarm.ordered", "").lower() == "true":
         yield "each of its ordered slots has one task"
@@ -117,7 +117,7 @@ def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:
                 f"it can write to {mount['Source']}. Add `:ro`, or if two tasks may write to it, set "
                 f"`order: {START_FIRST}` in `deploy.update_config`"
             )
-        elif mount["Type"] == "volume" and mount["Source"] and settings_of(_labels(mount)).sharing is Sharing.ONE:
+        elif mount["Type"] == "volume" and mount.get("Source") and settings_of(_labels(mount)).sharing is Sharing.ONE:
             yield (
                 f"volume {mount['Source']} allows one writer. If two tasks may write to it, label it {SHARING}=all "
                 "(never a database's volume)"

@@ -11,7 +11,7 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.lookups import sidecars_of
-from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
+from pyswarm.client.progress.report import STATES, VERIFY, WARNING, Line, Report
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import VOLUME, attention, findings_of, labelled
@@ -58,9 +58,15 @@ def wait_until_converged(client: Client, before: api.ChangedService | None, refe
         wait_until_done(client, reference, lambda _: JobProgress(), reporter, verifies=True)
     else:
         group = {main or name, *retried(lambda: sidecars_of(client, main or name))}
-        others = {other: Convergence(other, read(other)) for other in sorted(group - {name})}
-        wait = _GroupWait(client, Convergence(reference, before), others)
+        has_stopped = partial(_have_stopped, client, sorted(group))
+        others = {other: Convergence(other, read(other), has_stopped) for other in sorted(group - {name})}
+        wait = _GroupWait(client, Convergence(reference, before, has_stopped), others)
         wait_until_done(client, reference, lambda _: wait, reporter, verifies=True, members=list(others))
+
+
+def _have_stopped(client: Client, services: Sequence[str]) -> bool:
+    tasks = client.get("/tasks", {"filters": {"service": services}})
+    return not any(task["Status"]["State"] in STATES for task in tasks)
 
 
 def report_schedules(services: Iterable[api.Service], reporter: Reporter) -> None:

@@ -55,11 +55,23 @@ def warn_of_side_effects(
 ) -> None:
     """Warn of the outages of the services `replaced`, and of the unnamed volumes of these and of `others`."""
     specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
+    warn_of_restarts(client, desired.name, specs, replaced, others, reporter)
+
+
+def warn_of_restarts(
+    client: Client,
+    stack: str,
+    specs: Mapping[str, api.ServiceSpec],
+    replaced: Sequence[api.ServiceSpec],
+    others: Collection[api.ServiceSpec],
+    reporter: Reporter,
+) -> None:
+    """Do the work of `warn_of_side_effects`. `specs` has all services of the stack, by name."""
     checked = list(replaced)
     checked += [other for other in others if other not in replaced and not is_job(other)]
     if not checked:
         return
-    running = _running_tasks(client, desired.name)
+    running = _running_tasks(client, stack)
     unannounced = set()
     for spec in replaced:
         tasks = running.get(main_of(spec) or spec["Name"])  # a sidecar restarts its whole group

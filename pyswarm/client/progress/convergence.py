@@ -4,6 +4,7 @@ A service has converged when its update has ended and the desired number of task
 """
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from core.words import pluralize
@@ -26,6 +27,8 @@ class Convergence:
 
     reference: str
     before: api.ChangedService | None = None
+    has_stopped: Callable[[], bool] = field(default=lambda: False)
+    """Returns whether no task runs any more. A service without replicas then needs no monitoring period."""
     _rollback_cause: str = field(default="", init=False)
     _canary: api.TaskSpec | None = field(default=None, init=False)
     """The TaskTemplate of the first canary update that was seen."""
@@ -82,7 +85,7 @@ class Convergence:
         self._failed = False
         if self._converged_at is None:
             self._converged_at = now
-        monitor = _monitor(service) if status["Total"] else 0
+        monitor = 0 if not status["Total"] and self.has_stopped() else _monitor(service)
         remaining = monitor - (now - self._converged_at)
         if remaining > 0 or status["Phase"] not in _SETTLED:
             seconds = max(math.ceil(remaining), 1)

@@ -34,8 +34,9 @@ def author_of(release: api.Release) -> str:
 
 
 def message_of(release: api.Release) -> str:
-    """Return the user's message in one line. A rollback without one gets a description."""
-    return " ".join(release.get("Message", "").split()) or _rollback_of(release).capitalize()
+    """Return the user's message in one line. A rollback or restart without one gets a description."""
+    default = "Restart" if release.get("IsRestart") else _rollback_of(release).capitalize()
+    return " ".join(release.get("Message", "").split()) or default
 
 
 def _rollback_of(release: api.Release) -> str:
@@ -49,7 +50,8 @@ def heading(release: api.Release) -> str:
     changed = len(changed_services(release))
     kept = sum(item["Action"] == Action.KEEP for item in release["Services"])
     source = _rollback_of(release) or (commit_of(release) and f"commit {commit_of(release)}")
-    counts = "1 service changes" if changed == 1 else f"{changed} services change"
+    verb = "restart" if release.get("IsRestart") else "change"
+    counts = f"1 service {verb}s" if changed == 1 else f"{changed} services {verb}"
     counts += f", {kept} {'is' if kept == 1 else 'are'} unchanged" if kept else ""
     return f"Release {release['Number']} of {release['Stack']}{source and f', {source}'}: {counts}"
 
@@ -155,6 +157,9 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
         yield f"The revert has failed too: {cause_of(failure)}"
     elif release["Cause"]["Code"] == Cause.BACKUP_FAILED:
         yield f"{name} failed before it changed any service"
+        return
+    if release.get("IsRestart"):  # a rollback would undo the deployment before it
+        yield f"{name} failed. See `pyswarm stack explain {stack}`"
         return
     existed = any(item["Action"] != Action.CREATE for item in release["Services"])
     yield f"{name} failed. {what_stays(stack, existed)}"

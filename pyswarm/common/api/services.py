@@ -267,6 +267,7 @@ class Release(TypedDict):
     Dirty: NotRequired[bool]
     Message: NotRequired[str]
     IsRollback: NotRequired[bool]
+    IsRestart: NotRequired[bool]
     RollbackTo: NotRequired[int]
     Undoes: NotRequired[int]
     Previous: NotRequired[int]

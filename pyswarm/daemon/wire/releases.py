@@ -36,6 +36,7 @@ def read_deployment(fields: Fields, stack: str, by: str) -> ReleaseRequest:
         tuple(map(read_config_spec, fields.items("Configs"))),
         prune=fields.flag("Prune"),
         ttl=fields.maybe_integer("TTL"),
+        restarted=fields.texts("Restarted"),
     )
 
 
@@ -63,6 +64,7 @@ def _read_options(fields: Fields, by: str) -> ReleaseOptions:
         client_user=fields.text("ClientUser"),
         client_host=fields.text("ClientHost"),
         by=by,
+        is_restart=fields.flag("Restart"),
         origin=read_origin(fields.child("Origin")),
     )
 
@@ -107,6 +109,7 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
             Dirty=options.is_dirty,
             Message=options.message,
             IsRollback=release.is_rollback,
+            IsRestart=options.is_restart,
             RollbackTo=release.rollback_to,
             Undoes=release.undoes,
             Previous=release.previous,

@@ -16,6 +16,9 @@ COMPLETED = {
     "service scale w\t5": "service scale web=5",
     "service rm w\t": "service rm web",
     "exec -it w\tsh": "exec -it web sh",
+    "exec ap\tsh": "exec api sh",
+    "restart shop ap\t": "restart shop api",
+    "deploy ap\t": "deploy api",
     "stack rollback sh\t": "stack rollback shop",
     "volume move sh\t--to v\t": "volume move shop_data --to vm",
     "volume update --placement pi\t": "volume update --placement pin",
@@ -57,6 +60,7 @@ async def folder(session, node, engine, socket_path, tmp_path):
     program = tmp_path / "bin" / "pyswarm"
     program.write_text(PROGRAM.format(command=" ".join(COMMAND)))
     program.chmod(0o755)
+    (tmp_path / "compose.yaml").write_text("name: shop\nservices: {api: {image: nginx}}")
     (tmp_path / "myfile").write_text("A=1\n")
     return tmp_path
 

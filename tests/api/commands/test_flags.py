@@ -126,11 +126,7 @@ async def test_invalid_flag_is_named_in_the_error_and_causes_exit_code_125(pyswa
             ["node", "drain", "w1"],
             "pyswarm: unknown command: pyswarm node drain (did you mean node update --availability drain NODE?)",
         ),
-        (["logs", "a"], "pyswarm: unknown command: pyswarm logs (did you mean service logs SERVICE, or stack logs?)"),
-        (
-            ["stack", "restart"],
-            "pyswarm: unknown command: pyswarm stack restart (did you mean service update --force SERVICE?)",
-        ),
+        (["rollback"], "pyswarm: unknown command: pyswarm rollback (did you mean stack rollback?)"),
         (["frobnicate"], "pyswarm: unknown command: pyswarm frobnicate"),
     ],
 )

@@ -56,6 +56,7 @@ async def deploy(request: web.Request) -> web.Response:
     The body has the `Services`, each with its `Spec`, and the `Networks`, `Secrets` and `Configs`. The response has
     the `Outcome` (`created`, `joined` or `unchanged`) and the `Release`. A stack that is too large gets the status 413.
     With a `TTL` in nanoseconds, the stack is [removed after this time](stacks.md#stacks-that-expire).
+    With `Restart` instead of specs, it [restarts](releases.md#restarts) the services named in `Restarted`, or all.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
     """
     return await _submit(request, read_deployment)

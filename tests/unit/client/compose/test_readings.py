@@ -57,7 +57,7 @@ def test_version_decides_how_an_env_file_is_read(line, docker, compose, warning)
         (text,) = stack.warnings
         assert text.startswith(f"{Path.cwd()}/a.env:2: `docker stack` ")
         assert warning in text
-        assert text.endswith(reason.format("0.yml"))
+        assert text.endswith(reason.format("its compose file"))
         assert "s3cret" not in text
 
 

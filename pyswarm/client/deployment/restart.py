@@ -1,0 +1,50 @@
+"""Restarts a stack's services, as a release."""
+
+from collections.abc import Mapping, Sequence
+
+from core.settings import ready
+from pyswarm.client.connection import Client
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.release_waiting import ReleaseWait
+from pyswarm.client.deployment.releases import settings_of, submit
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.safe_defaults import STOP_FIRST, obstacles
+from pyswarm.client.deployment.side_effects import warn_of_restarts
+from pyswarm.client.errors import ApiError, OperationFailed
+from pyswarm.client.lookups import services_by_name, specs_of
+from pyswarm.client.texts.releases import changed_services, heading
+from pyswarm.client.workloads import main_of
+from pyswarm.common import api
+
+
+def restart_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
+    """Replace the tasks of the services `names`, or of all that run. Raise OperationFailed if they do not come up."""
+    if not options.has_restarts:
+        raise OperationFailed(
+            "this cluster is too old for restarts: run `pyswarm node upgrade`, or use `pyswarm service update --force "
+            "SERVICE`"
+        )
+    request = {"Restart": True, "Restarted": names, **settings_of(options)}
+    try:
+        tried = submit(client, stack, "releases", request, reporter, is_dry_run=True, intent="deploy")
+    except ApiError as error:
+        raise OperationFailed(error.reason) from None
+    before = services_by_name(client, stack)
+    specs = specs_of(before)
+    for spec in specs.values():
+        if not main_of(spec):
+            _drop_default_order(spec, specs)
+    restarted = {item["Name"] for item in changed_services(tried["Release"])}
+    replaced = [spec for name, spec in specs.items() if name in restarted]
+    warn_of_restarts(client, stack, specs, replaced, (), reporter)
+    release = submit(client, stack, "releases", request, reporter)["Release"]
+    reporter.info(heading(release))
+    ReleaseWait(client, stack, before, options, reporter).run(release)
+
+
+def _drop_default_order(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> None:
+    """Remove the order stop-first where it is the default. The API shows it, and a warning would blame the file."""
+    update = spec.get("UpdateConfig") or {}
+    could_start_first = ready.valid_settings(spec["Labels"]).ports and not obstacles(spec, specs)
+    if update.get("Order") == STOP_FIRST and not could_start_first:
+        del update["Order"]

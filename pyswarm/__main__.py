@@ -5,7 +5,7 @@ from typing import NoReturn
 
 from pyswarm.installation import check_installation
 
-_COLLECTION_THRESHOLD = 50_000
+_COLLECTION_THRESHOLD = 200_000
 
 
 def main() -> NoReturn:

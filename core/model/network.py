@@ -8,10 +8,6 @@ from hashlib import sha256
 from core.model.meta import Meta
 from core.model.tunnels import Tunnel, TunnelReport
 
-ENCRYPTED = "encrypted"
-"""The network option that encrypts the packets between nodes."""
-MTU = "com.docker.network.driver.mtu"
-"""The network option that sets the MTU in bytes."""
 PROBES = "probes"
 """The network feature of a node that exchanges probes of the UDP port for VXLAN."""
 
@@ -216,15 +212,6 @@ class NetworkAck:
     errors: tuple[NetworkError, ...] = ()
     tunnel: TunnelReport | None = None
     """None if the node has no key."""
-
-
-def is_encrypted(options: Mapping[str, str]) -> bool:
-    return ENCRYPTED in options and encryption_of(options[ENCRYPTED]) is not False
-
-
-def encryption_of(value: str) -> bool | None:
-    """Return whether `value` enables the option `encrypted`; None for an unknown value."""
-    return {"0": False, "false": False, **dict.fromkeys(("", "1", "true", "yes", "on"), True)}.get(value.lower())
 
 
 def describe_overlap(name: str, is_ingress: bool, subnet: str, host_subnet: str) -> str:

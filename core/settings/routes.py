@@ -3,6 +3,8 @@
 They are labels, so that Docker's clients can set them too.
 """
 
+from __future__ import annotations
+
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -11,9 +13,9 @@ from functools import lru_cache, partial
 from itertools import count
 from typing import Any
 
+from core import model
 from core.errors import InvalidArgument
 from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
-from core.model import Task, TaskSpec
 from core.model.routes import Route
 from core.settings.label_families import Setting, boolean, invalid, label_text, quoted
 from core.words import shortened
@@ -55,9 +57,9 @@ Fields = Mapping[str, str]
 """The keys and values of one route, as users write them. Commas separate the items of a list."""
 
 
-def is_router(item: Task | TaskSpec) -> bool:
+def is_router(item: model.Task | model.TaskSpec) -> bool:
     """Return whether a task, or a service's `spec.task`, belongs to the router. Users cannot create such a spec."""
-    return (item.spec if isinstance(item, Task) else item).runtime == ROUTER_RUNTIME
+    return (item.spec if isinstance(item, model.Task) else item).runtime == ROUTER_RUNTIME
 
 
 def routes_of(labels: Mapping[str, str], unchecked: Collection[str] = ()) -> tuple[Route, ...]:

@@ -1,5 +1,7 @@
 """The settings of volumes, which users give as labels."""
 
+from __future__ import annotations
+
 import hashlib
 import json
 import re
@@ -11,10 +13,10 @@ from functools import lru_cache, partial
 from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from core import model
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.levels import LEVEL_0_3
-from core.model import Mount, MountType, TaskSpec, VolumeOptions
 from core.settings.label_families import Family, boolean, setting
 from core.units import parse_duration
 
@@ -113,7 +115,7 @@ class BackupPlan:
     timezone: str = "UTC"
 
     @property
-    def schedule(self) -> "Schedule | None":
+    def schedule(self) -> Schedule | None:
         if not self.cron:
             return None
         from core.settings.cron import schedule_of  # workers and most commands do not need it
@@ -150,13 +152,13 @@ def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
     return {key: value for key, value in labels.items() if key.startswith(PREFIX)}
 
 
-def without_volume_settings(spec: TaskSpec) -> TaskSpec:
+def without_volume_settings(spec: model.TaskSpec) -> model.TaskSpec:
     """Return `spec` without the labels that are settings of volumes. A change of these labels restarts no task.
 
     Only `from-image=add` stays, because it takes effect at a task's start.
     """
 
-    def plain(mount: Mount) -> Mount:
+    def plain(mount: model.Mount) -> model.Mount:
         if mount.volume is None:
             return mount
         labels = {key: value for key, value in mount.volume.labels.items() if not key.startswith(PREFIX)}
@@ -167,10 +169,16 @@ def without_volume_settings(spec: TaskSpec) -> TaskSpec:
     return replace(spec, container=replace(spec.container, mounts=tuple(map(plain, spec.container.mounts))))
 
 
-def from_image(mount: Mount) -> FromImage:
+def from_image(mount: model.Mount) -> FromImage:
     """Return the volume's setting, or IGNORE unless the mount is a writable named volume that an image may fill."""
-    options = mount.volume or VolumeOptions()
-    if mount.type is not MountType.VOLUME or not mount.source or mount.read_only or options.no_copy or mount.files:
+    options = mount.volume or model.VolumeOptions()
+    if (
+        mount.type is not model.MountType.VOLUME
+        or not mount.source
+        or mount.read_only
+        or options.no_copy
+        or mount.files
+    ):
         return FromImage.IGNORE
     return settings_of(options.labels).from_image
 

@@ -8,7 +8,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from core.levels import LEVEL_0_3
 from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec
-from core.model.network import is_encrypted
+from core.settings.network_options import is_encrypted
 from core.settings.service import settings_of
 from manager.control import objects
 from manager.networks.overlaps import overlapping

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Network, Node, NodeDescription, NodeState, Service, Task
-from core.model.network import is_encrypted
 from core.model.status import NodeReport, ReportCode
+from core.settings.network_options import is_encrypted
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from core.words import pluralize

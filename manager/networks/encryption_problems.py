@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from core.model import Node, NodeState
-from core.model.network import is_encrypted
 from core.model.tunnels import PORT
+from core.settings.network_options import is_encrypted
 from core.words import shortened
 from manager.queries.encryption import encryption_problem
 from manager.queries.nodes import hostname_of

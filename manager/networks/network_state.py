@@ -22,7 +22,7 @@ from core.model import (
     TaskState,
     Team,
 )
-from core.model.network import is_encrypted
+from core.settings.network_options import is_encrypted
 from core.settings.routes import is_router
 from manager.networks.network_entries import (
     ProbeRing,

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from core.model import Network, NetworkSpec, Node, StoreObject, Task
-from core.model.network import ENCRYPTED, is_encrypted
 from core.model.tunnels import WIREGUARD
+from core.settings.network_options import ENCRYPTED, is_encrypted
 from manager.state.store import View
 
 

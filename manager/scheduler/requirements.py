@@ -26,11 +26,11 @@ from core.model import (
     Task,
     TaskSpec,
 )
-from core.model.network import is_encrypted
 from core.model.tunnels import WIREGUARD
 from core.newer_values import level_needed
 from core.settings import one_offs
 from core.settings.engine_needs import engine_needs
+from core.settings.network_options import is_encrypted
 from core.settings.run_options import needed_features
 from core.settings.service import settings_of
 from core.settings.sidecars import NETWORK

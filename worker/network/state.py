@@ -13,7 +13,7 @@ from core.model import (
     NetworkSpec,
     NetworkUpdate,
 )
-from core.model.network import is_encrypted
+from core.settings.network_options import is_encrypted
 
 
 @dataclass(frozen=True, slots=True)

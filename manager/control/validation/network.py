@@ -6,7 +6,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from core.errors import InvalidArgument, PermissionDenied
 from core.model import NetworkSpec, Subnet
-from core.model.network import ENCRYPTED, MTU, encryption_of
+from core.settings.network_options import ENCRYPTED, MTU, encryption_of
 from manager.control.validation.checks import check_size
 
 DRIVER = "overlay"

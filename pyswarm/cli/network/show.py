@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import click
 
-from core.model.network import is_encrypted
+from core.settings.network_options import is_encrypted
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command, for_each

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from core.model.network import ENCRYPTED, MTU, is_encrypted
+from core.settings.network_options import ENCRYPTED, MTU, is_encrypted
 from core.settings.sidecars import NETWORK
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.fixed_addresses import fixed_address, subnets_in_use

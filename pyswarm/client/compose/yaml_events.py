@@ -7,7 +7,7 @@ from typing import Any
 import yaml
 
 _FAST: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-_ANCHOR = re.compile(r"[^\x00-\x20\x7f-\U0010ffff,:\[\]{}]+")
+_ANCHOR = re.compile(r"(?:(?![,:\[\]{}])[!-~])+")  # a range of all Unicode would take milliseconds to compile
 _END_OF_WORD = "\0 \t\r\n\x85\u2028\u2029"
 
 

@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
@@ -20,7 +19,6 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import image_of
 from pyswarm.client.errors import OperationFailed, TimedOut
 from pyswarm.client.formatting import tagged_image_name
-from pyswarm.client.images.building import Building
 from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.upload import IMAGES, check_daemon, report_deletions, waiting_for_copies
@@ -67,6 +65,8 @@ class StackBuilds:
         owners, self.hints = built_services(client, stack, desired.name, existing, options, reporter)
         if not owners:
             return
+        from pyswarm.client.images.building import Building  # a stack without builds starts faster without it
+
         check_daemon(client)
         inputs = _read_inputs(stack, desired.name, owners)
         jobs = {each: _Job(each) for each in inputs.values()}
@@ -113,6 +113,7 @@ class StackBuilds:
 
     def _store(self, job: _Job, digest: str, labels: Mapping[str, str]) -> None:
         """Store the image under each service's own name, so that no service depends on the name of another."""
+        from concurrent.futures import ThreadPoolExecutor  # `stack plan` starts faster without it
 
         def store(service: api.ServiceSpec) -> None:
             name, _, _ = split_reference(service["Labels"][IMAGE])

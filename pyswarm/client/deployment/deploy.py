@@ -22,7 +22,7 @@ from pyswarm.client.deployment.side_effects import restarted, warn_of_edits, war
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.images.upload import across_managers
-from pyswarm.client.lookups import objects_of, services_by_name, specs_of
+from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.releases import changed_services, heading, not_deployed, ttl_note
@@ -42,11 +42,12 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     )
     _warn_of_rights(desired, before, reporter)
     warn_of_overwrites(client, desired, before, options, reporter)
-    replaced = restarted(client, desired, before)
+    networks = network_names(client) if before else {}
+    replaced = restarted(client, desired, before, networks)
     warn_of_edits(client, desired, replaced, options, reporter)
     warn_of_side_effects(client, desired, replaced, (), reporter)
     if options.is_safe:
-        warn_of_moves(client, desired, before, reporter)
+        warn_of_moves(desired, before, networks, reporter)
     response = options.has_releases and try_release(client, desired, headers, options, reporter)
     if not response:
         deploy_directly(client, desired, before, headers, hints, options, reporter)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal
 
-from core.model.network import ENCRYPTED, is_encrypted
+from core.settings.network_options import ENCRYPTED, is_encrypted
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name
 from pyswarm.client.compose.networks import demanded_protections, network_body

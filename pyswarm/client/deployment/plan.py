@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from core.model.network import ENCRYPTED, is_encrypted
+from core.settings.network_options import ENCRYPTED, is_encrypted
 from core.settings.releases import Action
 from core.settings.sidecars import SHARES
 from pyswarm.client.connection import Client, files_path, path_to
@@ -52,16 +52,17 @@ def plan_stack(
     known = [item for item in desired.services if item["Name"] in existing]
     prepare_services(client, known, existing, builds.services, options, reporter)
     tried = options.has_releases and try_release(client, desired, {}, options, reporter, is_dry_run=True)
-    replaced = restarted(client, desired, existing)
+    networks = network_names(client) if existing else {}
+    replaced = restarted(client, desired, existing, networks)
     warn_of_edits(client, desired, replaced, options, reporter)
     warn_of_side_effects(client, desired, replaced, known, reporter)
     if options.is_safe:
-        warn_of_moves(client, desired, existing, reporter)
+        warn_of_moves(desired, existing, networks, reporter)
     for text in early_removals(tried.get("Release") if tried else None):
         reporter.warn(text)
     ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun))} for noun in NOUNS}
     objects = list(_new_objects(client, desired, ids, bool(tried)))
-    changed = _services(client, desired, existing, ids, options.prune, show_values)
+    changed = _services(client, desired, existing, ids, networks, options.prune, show_values)
     for finding in release_findings(client, desired.name) if tried else ():
         if finding["Severity"] == "progress":
             reporter.warn(f"note: {finding['Message']}")
@@ -105,10 +106,10 @@ def _services(
     desired: DesiredStack,
     existing: Mapping[str, api.Service],
     ids: _Ids,
+    networks: Mapping[str, str],
     prune: bool,
     show_values: bool,
 ) -> Iterator[str]:
-    names = network_names(client)
     specs = ({} if prune else specs_of(existing)) | {service["Name"]: service for service in desired.services}
     for service in desired.services:
         if service["Name"] not in existing:
@@ -123,7 +124,7 @@ def _services(
         add_ids(service, lambda noun, item: ids[noun].get(item, ""))
         # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
-        found = changes(current, service, names)
+        found = changes(current, service, networks)
         yield from lines_for(current, service, specs, found, newer, show_values)
         if not (found or newer) and existing[service["Name"]].get("UpdateStatus", {}).get("State") in _PAUSED:
             yield f"~ service {service['Name']}: resumes its paused update, which replaces more tasks"

@@ -5,6 +5,7 @@ import secrets
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 
 from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
@@ -69,8 +70,11 @@ def try_release(
     is_dry_run: bool = False,
 ) -> api.ReleaseResult | None:
     """Send the release, and return the response; None if the stack is too large for a release."""
+    request = dict(_release_of(desired, headers, options))
+    if not is_dry_run:
+        request |= _source_of(desired.source.folder, options)
     try:
-        return submit(client, desired.name, "releases", _release_of(desired, headers, options), reporter, is_dry_run)
+        return submit(client, desired.name, "releases", request, reporter, is_dry_run)
     except ApiError as error:
         if error.status != _TOO_LARGE:
             raise
@@ -94,19 +98,24 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
         for name in [spec["Name"]]
     ]
     paused = (spec for spec in desired.services if (spec.get("UpdateConfig") or {}).get("FailureAction") == "pause")
-    origin = origin_of(desired.source.folder) if options.stores_origin else None
-    commit_time = commit_time_in(desired.source.folder) if options.stores_origin else None
     return {
         "Services": services,
         "Networks": desired.networks,
         "Secrets": desired.files["secret"],
         "Configs": desired.files["config"],
         "Prune": options.prune,
-        **omit_none(TTL=options.ttl, Origin=origin, CommitTime=commit_time),
+        **omit_none(TTL=options.ttl),
         "KeepPaused": [spec["Name"] for spec in paused],
-        **commit_in(desired.source.folder),
         **settings_of(options),
     }
+
+
+def _source_of(folder: Path, options: DeployOptions) -> Mapping[str, object]:
+    """Return the fields that record from where a release comes. This runs Git several times."""
+    fields = dict(commit_in(folder))
+    if options.stores_origin:
+        fields |= {"Origin": origin_of(folder), "CommitTime": commit_time_in(folder)}
+    return fields
 
 
 def settings_of(options: DeployOptions) -> Mapping[str, object]:

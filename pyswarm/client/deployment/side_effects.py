@@ -13,7 +13,7 @@ from pyswarm.client.deployment.outages import outage_of_restart, outages_of_move
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import hazards_of, report
-from pyswarm.client.lookups import filters_for, network_names, services_by_name, specs_of
+from pyswarm.client.lookups import filters_for, services_by_name, specs_of
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
@@ -21,10 +21,11 @@ from pyswarm.common.references import NOUNS
 from pyswarm.common.spec_changes import changes, versions
 
 
-def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, api.Service]) -> list[api.ServiceSpec]:
+def restarted(
+    client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], networks: Mapping[str, str]
+) -> list[api.ServiceSpec]:
     """Return the desired specs that replace the tasks of existing services. The specs' images must be resolved."""
     specs = [spec for spec in desired.services if spec["Name"] in existing and not is_job(spec)]
-    networks = network_names(client) if specs else {}
     bodies = {(noun, body["Name"]): body for noun in NOUNS for body in desired.files[noun]}
     compared = cache(lambda item: compare(client, item[0], bodies[item]))
 
@@ -87,12 +88,11 @@ def warn_of_restarts(
 
 
 def warn_of_moves(
-    client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], reporter: Reporter
+    desired: DesiredStack, existing: Mapping[str, api.Service], networks: Mapping[str, str], reporter: Reporter
 ) -> None:
     """Warn of the outages from routes, ports and networks that change their services."""
     current = specs_of(existing)
     specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
-    networks = network_names(client) if current else {}
     for text in (*outages_of_moves(current, specs), *outages_of_networks(current, specs, networks)):
         reporter.warn(text)
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from itertools import chain
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.levels import LEVEL_0_3, LEVEL_0_4
@@ -16,8 +16,10 @@ from pyswarm.client.failover import Effect
 from pyswarm.client.progress.report import Line
 from pyswarm.client.retry import across_restarts
 from pyswarm.common import api
-from pyswarm.common.builds.push_endpoint import StoredSize
 from pyswarm.common.builds.ticker import ticking
+
+if TYPE_CHECKING:  # it loads an HTTP server
+    from pyswarm.common.builds.push_endpoint import StoredSize
 
 IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
 BLOBS = "/pyswarm/blobs"
@@ -88,7 +90,7 @@ def report_deletions(pushed: api.PushedImage, warn: Callable[[str], None]) -> No
         warn(f"WARNING: {warning}")
 
 
-def stored_sizes(client: Client) -> StoredSize | None:
+def stored_sizes(client: Client) -> "StoredSize | None":
     """Return a function that asks the daemon for a blob's size; None if the daemon is too old for that."""
     if client.feature_level() < LEVEL_0_4:
         return None

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from core.model.network import ENCRYPTED, MTU, is_encrypted
+from core.settings.network_options import ENCRYPTED, MTU, is_encrypted
 from core.settings.sidecars import SIDECAR_OF
 from core.settings.socket_mounts import service_notes
 from core.units import format_size

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from core.model.network import is_encrypted
+from core.settings.network_options import is_encrypted
 from pyswarm.client.migration.copies import (
     SOURCE_LABEL,
     files_of,

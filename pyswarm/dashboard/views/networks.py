@@ -1,6 +1,6 @@
 """The list of the cluster's networks, and the page of a network with the services that use it."""
 
-from core.model.network import is_encrypted
+from core.settings.network_options import is_encrypted
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster

@@ -9,7 +9,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, Task, TaskState
-from core.model.network import is_encrypted
+from core.settings.network_options import is_encrypted
 from manager.networks.acks import LIMIT
 from manager.state.store import Event, EventKind
 from tests.support.cluster_sim.tunnels import check_tunnels

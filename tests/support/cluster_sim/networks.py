@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from core.clock import MILLISECOND, SECOND
 from core.codec import load
 from core.model import NetworkPeer, NetworkUpdate, NodeState
-from core.model.network import is_encrypted
 from core.model.tunnels import TunnelReport
+from core.settings.network_options import is_encrypted
 from manager.networks.network_feed import NetworkFeed
 from tests.support.cluster_sim.tunnels import NodeKeys, allow_switch, store_report
 from tests.support.fakes.feeds import term_without_writes

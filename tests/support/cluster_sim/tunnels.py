@@ -4,8 +4,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, TaskState
-from core.model.network import is_encrypted
 from core.model.tunnels import KEY_SIZE, Tunnel, TunnelReport
+from core.settings.network_options import is_encrypted
 from manager.allocator.tunnels import check_report, with_report, with_switch
 from manager.dispatcher.nodes import update
 from manager.state.store import Transaction

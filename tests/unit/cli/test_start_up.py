@@ -98,6 +98,12 @@ def test_call_to_the_daemon_loads_no_heavy_modules():
     assert modules.isdisjoint(HEAVY | {"core.model"})  # its dataclasses would double the time
 
 
+def test_plan_and_full_names_load_only_what_they_need():
+    (_, of_plan), (_, of_exec) = loaded_by("stack plan --help", "-H unix:///nowhere/none.sock exec shop_web ls")
+    assert of_plan.isdisjoint({"core.model.exports", "core.model.network", "http.server", "logging"})
+    assert "yaml" not in of_exec
+
+
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_full_disk_causes_an_error_of_one_line(unbuffered):
     command = [sys.executable, "-m", "pyswarm", "--version"]

@@ -15,7 +15,7 @@ from core.model import (
     Subnet,
     TaskSpec,
 )
-from core.model.network import ENCRYPTED, MTU
+from core.settings.network_options import ENCRYPTED, MTU
 from tests.support.memory.control_world import ControlWorld, ingress
 
 

@@ -22,8 +22,8 @@ from core.model import (
     ServiceSpec,
     TaskState,
 )
-from core.model.network import is_encrypted
 from core.model.tunnels import WIREGUARD, Tunnel
+from core.settings.network_options import is_encrypted
 from core.settings.routes import route_labels
 from manager.control import networks
 from manager.control.api import Rotations

@@ -27,6 +27,7 @@ UNCHECKED = (raft_pb2.RaftEntry, raft_pb2.RaftCommand, raft_pb2.RaftSnapshotStat
 LIST_FIELDS = """
 import enum, json
 import core.model
+from core.model import Task  # loads all names of the package
 from proto import model_pb2, raft_pb2, store_pb2
 
 def fields(message):

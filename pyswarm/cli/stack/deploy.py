@@ -16,6 +16,7 @@ from pyswarm.cli.stack.flags import (
     read_stack,
     stack_argument,
     stack_option,
+    warn_of_mistaken_stack,
 )
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.cli.waiting import pass_waiting_client
@@ -61,6 +62,7 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
     files = read_stack(given, stack, wanted=options.services)
     options = with_cluster_settings(client, options, console)
+    warn_of_mistaken_stack(client, files)
     desired = across_restarts(
         lambda: desired_stack(client, files, stack, options, console), NOTHING_CHANGED, console.warn
     )

@@ -13,15 +13,17 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import Completions, F, FlagValue
 from pyswarm.cli.parsing.completion import complete_names, matching
 from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice, Switch
+from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.cli.service.flags import quiet_progress_option
 from pyswarm.client.compose.discovery import NoProject
 from pyswarm.client.compose.load import Stack, load, project_name
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
-from pyswarm.client.connection import ApiPath
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.inputs.files import read_all
+from pyswarm.client.lookups import objects_of
 from pyswarm.common import api
 
 complete_stacks = complete_names(
@@ -123,6 +125,17 @@ def read_stack(
     for warning in once_each((*stack.warnings, *check(stack))):
         print_text(warning, err=True)
     return stack
+
+
+def warn_of_mistaken_stack(client: Client, files: Stack) -> None:
+    """Warn if the name of a new stack is the short name of a service, as in `stack deploy web`."""
+    name = files.deployed_as
+    if name not in files.services or objects_of(client, "services", name):
+        return
+    if (service := full_name(client, name)) != name:
+        print_text(
+            f"WARNING: {name} names a new stack here. To deploy only {service}, run `pyswarm deploy {name}`", err=True
+        )
 
 
 def wait_options(command: F) -> F:

@@ -14,6 +14,7 @@ from pyswarm.cli.stack.flags import (
     options_of,
     read_stack,
     stack_argument,
+    warn_of_mistaken_stack,
 )
 from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client
@@ -44,6 +45,7 @@ def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValu
     client: Client = ctx.obj
     files, console = read_stack(given, stack, wanted=given["services"]), Console()
     options = with_cluster_settings(client, options_of(given), console)
+    warn_of_mistaken_stack(client, files)
     desired = desired_stack(client, files, stack, options, console, intent="dry-run")
     desired = chosen_part(client, desired, options.services, console)
     lines = plan_stack(client, desired, options, console, show_values)

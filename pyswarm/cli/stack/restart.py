@@ -15,8 +15,8 @@ from pyswarm.client.lookups import name_of
 
 @command(
     "restart",
-    "Replace the tasks of the stack's running services, in a release that is as safe as a deployment. No migration "
-    "runs, and changes in the files need `pyswarm deploy`." + SELECTION_HELP,
+    "Replace the containers of the stack's running services, in a release that is as safe as a deployment. No "
+    "migration runs, and changes in the files need `pyswarm deploy`." + SELECTION_HELP,
 )
 @selection_argument
 @message_option

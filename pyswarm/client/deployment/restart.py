@@ -1,6 +1,6 @@
 """Restarts a stack's services, as a release."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from core.settings import ready
 from pyswarm.client.connection import Client
@@ -12,6 +12,7 @@ from pyswarm.client.deployment.safe_defaults import STOP_FIRST, obstacles
 from pyswarm.client.deployment.side_effects import warn_of_restarts
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.lookups import services_by_name, specs_of
+from pyswarm.client.project_files.deployed import mounts_of
 from pyswarm.client.texts.releases import changed_services, heading
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
@@ -37,9 +38,19 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
     restarted = {item["Name"] for item in changed_services(tried["Release"])}
     replaced = [spec for name, spec in specs.items() if name in restarted]
     warn_of_restarts(client, stack, specs, replaced, (), reporter)
+    for warning in _lost_volumes(replaced):
+        reporter.warn(warning)
     release = submit(client, stack, "releases", request, reporter)["Release"]
     reporter.info(heading(release))
     ReleaseWait(client, stack, before, options, reporter).run(release)
+
+
+def _lost_volumes(specs: Sequence[api.ServiceSpec]) -> Iterator[str]:
+    """Yield a warning for each mount of a volume without a name. Compose's restart would keep its data."""
+    for spec in specs:
+        for mount in mounts_of(spec):
+            if mount["Type"] == "volume" and not mount.get("Source") and not mount.get("ReadOnly"):
+                yield f"WARNING: the data of {spec['Name']} in {mount['Target']} is lost: its volume has no name"
 
 
 def _drop_default_order(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> None:

@@ -68,7 +68,7 @@ async def test_logs_are_those_of_the_named_services(pyswarm: PyswarmCli, cluster
 async def test_exact_names_of_services_and_stacks_win(pyswarm: PyswarmCli):
     await pyswarm("service", "create", "-d", "--no-resolve-image", "--name=web", "other")
     assert (await pyswarm("service", "inspect", "-f", "{{.Spec.Name}}", "web", "db")).lines == ["web", "shop_db"]
-    await pyswarm("stack", *DEPLOY, "db")
+    assert "db names a new stack here" in (await pyswarm("stack", *DEPLOY, "db")).stderr
     assert (await pyswarm("ps", "--format={{.Name}}", "db")).lines == ["db_db", "db_web"]
 
 
@@ -86,6 +86,7 @@ async def test_restart_announces_outages_and_leaves_nothing_to_deploy(pyswarm: P
     restart = await pyswarm("restart", "db")
     assert restart.lines[0] == "Release 3 of shop: 1 service restarts, 1 is unchanged"
     assert "! shop_db is down while it restarts: volume shop_data allows one writer" in restart.stderr
+    assert "the data of shop_db in /cache is lost" in restart.stderr
     assert [name for name, task in running(cluster).items() if task != before[name]] == ["shop_db"]
     assert (await pyswarm(*DEPLOY)).lines[0] == "No changes."
 

@@ -1,74 +1,38 @@
 """The changes that the dashboard can make. Each one is a pyswarm command, which the user sees before it runs."""
 
 import re
-import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import NamedTuple, TypeVar
+from dataclasses import replace
+from typing import TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.settings.autoscale import LABEL as AUTOSCALE
 from core.settings.autoscale import parse_range
 from core.settings.cron import PAUSED
-from core.settings.hazards import HazardCode
 from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
 from core.words import pluralize
 from pyswarm.client.workloads import main_of, with_kept_count
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.plans import DETACH, Plan, Rollback
 from pyswarm.dashboard.views.autoscale import range_of
 from pyswarm.dashboard.views.buttons import digest, fingerprint
 from pyswarm.dashboard.views.canary import errors_text
-from pyswarm.dashboard.views.parts import View
 from pyswarm.dashboard.views.problems import explanation_of
-from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.releases import releases_of, releases_path
 from pyswarm.dashboard.views.settings import difference
 from pyswarm.dashboard.views.sidecars import sidecar_names
 from pyswarm.dashboard.views.tasks import is_between_runs, is_wanted, node_name
 from pyswarm.dashboard.views.volume_table import volumes_of
+from pyswarm.dashboard.volume_actions import plan_for_volume
 
 _IMAGE = re.compile(r"[a-zA-Z0-9][\w.:/@-]{0,999}", re.ASCII)
 _MAX_DIGITS = 7
 _MAX_EXPLAINED = 20
 _MAX_NAMED = 5
 """The plan for draining a node names at most this many of the services that no other node can run."""
-_HARMLESS = (HazardCode.MOVED, HazardCode.LEFT_OVER)
-_DETACH = ("--detach",)
 T = TypeVar("T", api.Service, api.Node)
-
-
-class Rollback(NamedTuple):
-    stack: str
-    number: int
-    """0 for the state before the last deployment."""
-
-
-@dataclass(frozen=True)
-class Plan:
-    command: Sequence[str]
-    """The arguments of `pyswarm`."""
-    effect: str
-    """What happens to the tasks."""
-    is_risky: bool = False
-    """Whether tasks may stop without a replacement."""
-    flags: Sequence[str] = ()
-    """Further arguments, which the page does not show, such as `--detach`."""
-    notes: Sequence[str] = ()
-    """What happens to data."""
-    proposal: api.Proposal | None = None
-    """The change, for the managers to judge."""
-    rollback: Rollback | None = None
-    """Set in place of `proposal`, which follows from a dry run."""
-
-    def with_hazards(self, hazards: Sequence[api.Hazard]) -> "Plan":
-        is_harmful = any(hazard["Code"] not in _HARMLESS for hazard in hazards)
-        return replace(self, notes=[hazard["Message"] for hazard in hazards], is_risky=self.is_risky or is_harmful)
-
-    def show(self) -> View:
-        shown: View = {"command": shlex.join(["pyswarm", *self.command]), "effect": self.effect, "risky": self.is_risky}
-        return shown | ({"notes": [with_commands(note) for note in self.notes]} if self.notes else {})
 
 
 def reads_for_plan(cluster: Cluster, request: Mapping[str, object]) -> list[str]:
@@ -90,6 +54,8 @@ def plan(cluster: Cluster, request: Mapping[str, object]) -> Plan:
     value, shown = str(request.get("value", "")).strip(), request.get("shown")
     if collection == "stacks":
         return _plan_for_stack(item_id, releases_of(cluster, item_id), action, value, shown)
+    if collection == "volumes":
+        return plan_for_volume(cluster, request)
     if collection == "services" and action in _OF_SERVICES:
         return _OF_SERVICES[action](cluster, _unchanged(cluster, cluster.services.get(item_id), shown), value)
     if collection == "nodes" and action in _OF_NODES:
@@ -111,16 +77,14 @@ def _plan_for_stack(stack: str, releases: Sequence[api.Release], action: str, va
         raise FailedPrecondition("somebody has deployed the stack in the meantime. Look at its releases and try again")
     if action == "cancel":
         effect = f"Ends release {shown}, stops a migration that runs, and restores the services that it has changed."
-        return Plan(
-            ("stack", "cancel", stack), effect, is_risky=True, flags=_DETACH, proposal={"CancelledStack": stack}
-        )
+        return Plan(("stack", "cancel", stack), effect, is_risky=True, flags=DETACH, proposal={"CancelledStack": stack})
     numbers = [str(release["Number"]) for release in releases if release.get("Restorable")]
     if value and value not in numbers:
         raise InvalidArgument(f"give one of the releases whose settings are kept: {', '.join(numbers) or 'none'}")
     target = f"release {value}" if value else "their state before the last deployment"
     effect = f"Returns the services to {target}. Runs no migration or job, and undoes none."
     command = ("stack", "rollback", stack, *filter(None, [value]))
-    return Plan(command, effect, flags=_DETACH, rollback=Rollback(stack, int(value or 0)))
+    return Plan(command, effect, flags=DETACH, rollback=Rollback(stack, int(value or 0)))
 
 
 def _unchanged(cluster: Cluster, item: T | None, shown: object) -> T:
@@ -153,7 +117,7 @@ def _scale(cluster: Cluster, service: api.Service, value: str) -> Plan:
         effect = f"Starts {wanted - now} more {pluralize(wanted - now, 'task')}."
     spec: api.ServiceSpec = {**service["Spec"], "Mode": {"Replicated": {"Replicas": wanted}}}
     command = ("service", "scale", f"{name}={wanted}")
-    return Plan(command, effect, is_risky=wanted == 0, flags=_DETACH, proposal={"Services": [spec]})
+    return Plan(command, effect, is_risky=wanted == 0, flags=DETACH, proposal={"Services": [spec]})
 
 
 def _change_range(cluster: Cluster, service: api.Service, value: str) -> Plan:
@@ -163,36 +127,36 @@ def _change_range(cluster: Cluster, service: api.Service, value: str) -> Plan:
     first = f"Keeps {now} {pluralize(now, 'task')}" if wanted == now else f"Goes from {now} to {wanted} tasks"
     later = "whatever the load" if least == most else "then follows the load"
     command = ("service", "update", "--label-add", f"{AUTOSCALE}={least}-{most}", service["Spec"]["Name"])
-    return Plan(command, f"{first}, {later}.", flags=_DETACH)
+    return Plan(command, f"{first}, {later}.", flags=DETACH)
 
 
 def _run_now(cluster: Cluster, service: api.Service, value: str) -> Plan:
     is_running = "Cron" in service and not is_between_runs(service)
     effect = "Stops the current run, and starts a new one." if is_running else "Starts a run now."
     command = ("service", "update", "--force", service["Spec"]["Name"])
-    return Plan(command, f"{effect} The schedule stays as it is.", is_risky=is_running, flags=_DETACH)
+    return Plan(command, f"{effect} The schedule stays as it is.", is_risky=is_running, flags=DETACH)
 
 
 def _pause(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = "Starts no scheduled runs until you resume the job. A current run continues."
-    return Plan(("service", "update", "--label-add", f"{PAUSED}=true", service["Spec"]["Name"]), effect, flags=_DETACH)
+    return Plan(("service", "update", "--label-add", f"{PAUSED}=true", service["Spec"]["Name"]), effect, flags=DETACH)
 
 
 def _resume(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = "Runs the job again from its next scheduled time. Times during the pause get no run."
-    return Plan(("service", "update", "--label-rm", PAUSED, service["Spec"]["Name"]), effect, flags=_DETACH)
+    return Plan(("service", "update", "--label-rm", PAUSED, service["Spec"]["Name"]), effect, flags=DETACH)
 
 
 def _change_image(cluster: Cluster, service: api.Service, value: str) -> Plan:
     if not _IMAGE.fullmatch(value):
         raise InvalidArgument("give the name of an image, such as nginx:1.29")
     command = ("service", "update", "--image", value, service["Spec"]["Name"])
-    return Plan(command, _replacement(cluster, service), flags=_DETACH, proposal={"Restarted": [service["ID"]]})
+    return Plan(command, _replacement(cluster, service), flags=DETACH, proposal={"Restarted": [service["ID"]]})
 
 
 def _restart(cluster: Cluster, service: api.Service, value: str) -> Plan:
     command = ("service", "update", "--force", service["Spec"]["Name"])
-    return Plan(command, _replacement(cluster, service), flags=_DETACH, proposal={"Restarted": [service["ID"]]})
+    return Plan(command, _replacement(cluster, service), flags=DETACH, proposal={"Restarted": [service["ID"]]})
 
 
 def _roll_back(cluster: Cluster, service: api.Service, value: str) -> Plan:
@@ -203,7 +167,7 @@ def _roll_back(cluster: Cluster, service: api.Service, value: str) -> Plan:
     )
     effect = f"Restores the previous settings: {changed}." if changed else "Replaces the tasks, with the same settings."
     # If somebody changes the service before the command reads it, the command must not undo that change.
-    flags = (*_DETACH, f"--if-version={service['Version']['Index']}")
+    flags = (*DETACH, f"--if-version={service['Version']['Index']}")
     command = ("service", "rollback", service["Spec"]["Name"])
     return Plan(command, effect, flags=flags, proposal={"Services": [service["PreviousSpec"]]})
 
@@ -213,13 +177,13 @@ def _promote(cluster: Cluster, service: api.Service, value: str) -> Plan:
         raise FailedPrecondition("the service has no canary any more")
     effect = f"Skips the remaining steps: new tasks replace all old ones. {errors_text(service['Canary'])}"
     command = ("service", "promote", service["Spec"]["Name"])
-    return Plan(command, effect, flags=_DETACH, proposal={"Promoted": [service["ID"]]})
+    return Plan(command, effect, flags=DETACH, proposal={"Promoted": [service["ID"]]})
 
 
 def _rebalance(cluster: Cluster, service: api.Service, value: str) -> Plan:
     effect = "Moves tasks from full nodes to emptier ones, one at a time."
     command = ("service", "rebalance", service["Spec"]["Name"])
-    return Plan(command, effect, flags=_DETACH, proposal={"Rebalanced": [service["ID"]]})
+    return Plan(command, effect, flags=DETACH, proposal={"Rebalanced": [service["ID"]]})
 
 
 def _remove(cluster: Cluster, service: api.Service, value: str) -> Plan:
@@ -258,7 +222,7 @@ def _drain(cluster: Cluster, node: api.Node, value: str) -> Plan:
     if moves_volumes:
         labels[MOVE_ON_DRAIN] = "true"
         *command, reference = drain.command
-        drain = replace(drain, command=(*command, "--move-volumes", reference), flags=_DETACH)
+        drain = replace(drain, command=(*command, "--move-volumes", reference), flags=DETACH)
     spec: api.NodeSpec = {**node["Spec"], "Availability": "drain", "Labels": labels}
     return replace(drain, proposal={"UpdatedNode": node["ID"], "NodeSpec": spec})
 

@@ -52,6 +52,10 @@ class Cluster:
     _ids: dict[str, str] = field(default_factory=dict, init=False, compare=False)
     """A cache for `service_named`."""
 
+    @property
+    def is_admin(self) -> bool:
+        return self.login is None or self.login["Admin"]
+
     def may_change(self, name: str) -> bool:
         """Return whether the user's role allows changes of the stack, or the object of a stack, with this name.
 

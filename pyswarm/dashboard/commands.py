@@ -6,7 +6,7 @@ from asyncio.subprocess import DEVNULL, PIPE
 
 from core.errors import FailedPrecondition
 from core.logs import logger
-from pyswarm.dashboard.actions import Plan
+from pyswarm.dashboard.plans import Plan
 
 _SECONDS = 60.0
 

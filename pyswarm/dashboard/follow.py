@@ -115,16 +115,19 @@ class Follower:
         return found[0]
 
     async def refresh(self, collection: str, item_id: str) -> None:
-        """Read one service or node again, or the releases of a stack.
+        """Read one service or node again, or the volumes, or the releases of a stack.
 
-        Raise InvalidArgument if `collection` is not `services`, `nodes` or `stacks`. Also raise the errors of Daemon.
+        Raise InvalidArgument for any other `collection`. Also raise the errors of Daemon.
         """
         if collection == "stacks":
             path = ApiPath[list[api.Release]](path_to("/pyswarm/stacks", item_id) + "/releases")
             self.cluster.responses[path] = await self._daemon.get(path)
             return
+        if collection == "volumes":
+            await self._read_list(_VOLUMES, self.cluster.volumes, lambda item: item["ID"])
+            return
         if collection not in ("services", "nodes"):
-            raise InvalidArgument("only services, nodes and stacks can be changed")
+            raise InvalidArgument("only services, nodes, stacks and volumes can be changed")
         found = await self._daemon.get(ApiPath[api.Service | api.Node](path_to(f"/{collection}", item_id)))
         getattr(self.cluster, collection)[found["ID"]] = found
         await self._read_statuses()

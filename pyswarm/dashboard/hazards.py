@@ -8,8 +8,8 @@ from pyswarm.client.errors import reason_in
 from pyswarm.client.hazards import HAZARDS, release_proposal
 from pyswarm.client.texts.releases import changed_services
 from pyswarm.common import api
-from pyswarm.dashboard.actions import Plan, Rollback
 from pyswarm.dashboard.daemon import Daemon
+from pyswarm.dashboard.plans import Plan, Rollback
 
 
 async def judged(daemon: Daemon, plan: Plan) -> Plan:
@@ -20,7 +20,7 @@ async def judged(daemon: Daemon, plan: Plan) -> Plan:
             return plan
         return plan.with_hazards(await daemon.call("POST", HAZARDS, proposal))
     except PyswarmError as error:
-        return replace(plan, notes=[f"It was not checked what happens to data: {reason_in(error)}"])
+        return replace(plan, notes=[f"It was not checked what happens to data: {reason_in(error)}", *plan.notes])
 
 
 async def _proposal_of(daemon: Daemon, rollback: Rollback) -> api.Proposal:

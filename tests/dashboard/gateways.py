@@ -36,6 +36,7 @@ class Hosted:
 async def run_hosted(folder: Path, **settings: object) -> AsyncIterator[Hosted]:
     """Serve a cluster with the node `vm` and the teams `shop` and `blog`, which each have a service `web`."""
     node = FakeNode()
+    node.audit_folder = folder / "audit"
     await node.init(InitRequest())
     cluster = node.cluster
     cluster.clock.advance(time.time_ns() - cluster.clock.now())

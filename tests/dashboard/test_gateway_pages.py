@@ -4,6 +4,7 @@ import base64
 import hashlib
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -14,11 +15,14 @@ from axe_playwright_python.base import AXE_SCRIPT
 from playwright.async_api import Browser, expect
 from structlog.testing import capture_logs
 
-from core.model import User, UserSpec
+from core.model import User, UserSpec, Volume
+from core.settings.labels import STACK
 from tests.dashboard.gateways import PASSWORD, Hosted, run_hosted
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import check_accessibility
 from tests.support.gateway import HOST
+from tests.support.memory.volume_agents import run_database
+from tests.support.memory.volume_cluster import mount
 from tests.support.servers.browser import Visit, start_browser, visit
 from tests.support.servers.oidc import signing_issuer
 
@@ -69,6 +73,7 @@ async def test_invitation_logs_in_until_the_user_logs_out(browser: Browser, host
         page = await tab.context.new_page()
         await page.goto(link)
         await expect(page.locator("#result")).to_contain_text("You are still logged in as ana")
+        await page.locator("#account button").click()
         await page.get_by_role("button", name="Log in on a terminal").click()
         own = await page.locator("dialog .command code").inner_text()
         await page.get_by_role("button", name="Close").click()
@@ -81,6 +86,7 @@ async def test_invitation_logs_in_until_the_user_logs_out(browser: Browser, host
             await page.goto(await invitation(hosted, "eve", "viewer:blog"))
         assert await page.evaluate("localStorage.getItem('key')") == token
 
+        await page.locator("#account button").click()
         await page.get_by_role("button", name="Log out").click()
         await page.get_by_role("dialog").get_by_role("button", name="Log out").click()
         await expect(page.locator("h1")).to_have_text(LOGIN)
@@ -110,6 +116,64 @@ async def test_buttons_follow_the_role_and_revocation_shows_the_login(browser: B
         assert len(sockets) == 1
 
 
+async def test_admin_sees_users_their_audit_lines_and_values_on_request(browser: Browser, hosted: Hosted):
+    viewer = await hosted.gateway.session(await hosted.gateway.add_user("val", "viewer:shop"))
+    async with viewer.delete("/services/shop_web") as refused:
+        assert refused.status == 403
+    async with profile(browser, hosted) as tab:
+        page = tab.page
+        await page.goto(await invitation(hosted, "an-admin-with-a-long-name", "admin"))
+        for name in ("Access", "Users", "val"):
+            await page.get_by_role("link", name=name, exact=True).click()
+        await tab.shows("pyswarm user revoke val")
+        await page.get_by_role("link", name="audit trail").click()
+        await expect(page.locator("tbody tr")).to_contain_text("refused")
+        await page.evaluate(AXE_SCRIPT)
+        await check_accessibility(page)
+        await page.get_by_role("link", name="Show all").click()
+        await tab.shows("login invitation")
+
+        await open_without_reload(page, "/service/shop_web/settings")
+        await tab.shows("Env PASSWORD")
+        assert PASSWORD not in await page.content()
+        await page.get_by_role("link", name="Show values").click()
+        await tab.shows(PASSWORD)
+
+
+async def test_deployer_backs_up_and_restores_a_volume(browser: Browser, tmp_path: Path):
+    async with run_hosted(tmp_path) as hosted, profile(browser, hosted) as tab:
+        page, cluster = tab.page, hosted.gateway.cluster
+        dialog = page.get_by_role("dialog")
+
+        async def confirm(button: str, text: str) -> None:
+            await page.get_by_role("button", name=button, exact=True).click()
+            await expect(dialog).to_contain_text(text)
+            await dialog.get_by_role("button", name=button, exact=True).click()
+            await expect(dialog).to_have_count(0)
+            await expect(page.locator("#result")).to_contain_text("Started: pyswarm volume")
+
+        await hosted.gateway.add_team("store", allow=("backup:nas", "network:bridge"))
+        data = replace(mount(backup="nas"), source="store_data")
+        agents = await run_database(cluster, data, "store_db", labels={STACK: "store"})
+        await agents.follow_orders(2)
+        await page.goto(await invitation(hosted, "dan", "deployer:store"))
+        await tab.shows("store_db")
+        await open_without_reload(page, "/volume/store_data")
+        await confirm("Back up now", "pyswarm volume backup store_data")
+        await tab.shows("A backup is running")
+        await agents.follow_orders(2)
+
+        await confirm("Restore as a copy", "store_data is unchanged")
+        await agents.follow_orders(4)
+        assert cluster.store.named(Volume, "store_data-4f2a9c1e").has_data
+        assert not cluster.store.named(Volume, "store_data").restored_at
+
+        await confirm("Restore", "the tasks of store_db restart with the restored data, without the present data")
+        await tab.shows("restoring on w1")
+        await agents.follow_orders(4)
+        await expect(page.locator(".heading dl div", has_text="Restored")).to_contain_text("the data of")
+
+
 @pytest.mark.nightly
 async def test_pages_of_a_viewer_are_accessible_and_show_only_the_own_team(browser: Browser, hosted: Hosted):
     async with profile(browser, hosted) as tab, AsyncExitStack() as stack:
@@ -121,7 +185,7 @@ async def test_pages_of_a_viewer_are_accessible_and_show_only_the_own_team(brows
         await check_accessibility(page)
         await page.goto(await invitation(hosted, "vic", "viewer:shop"))
         await tab.shows("shop_web")
-        for address in ("/service/shop_web/settings", *PAGES):
+        for address in ("/service/shop_web/settings?values=shown", "/users", "/user/vic", "/audit", *PAGES):
             await open_without_reload(page, address)
             await expect(page.locator("body")).not_to_contain_text("Reading the cluster")
             await expect(page.locator("#banner")).to_be_empty()
@@ -173,7 +237,7 @@ async def test_provider_login_uses_state_nonce_and_pkce(browser: Browser, tmp_pa
         await hosted.gateway.cluster.control.create_object(joe, b"joe")
         changes = {"code": "second"}
         await page.get_by_role("button", name="Log in with").click()
-        await expect(page.locator("#account strong")).to_have_text("joe")
+        await expect(page.locator("#account")).to_have_text("joe")
         assert page.url == f"{hosted.base}/service/shop_web"
         assert await page.evaluate("sessionStorage.length") == 0
     assert [form["code"] for form, _ in issuer.posted] == ["first", "second"]

@@ -33,6 +33,7 @@ from manager.state.store import Transaction
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.usage import Usage
 from tests.dashboard.dashboards import Dashboard, run_dashboard
+from tests.dashboard.layout import PHONE, check_layout
 from tests.support.servers.browser import TIMEOUT, Visit, start_browser, visit
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
@@ -123,7 +124,7 @@ async def open_without_reload(page: Page, address: str) -> None:
 
 
 async def test_pages_are_accessible_and_leak_no_key(tab: Visit, dashboard: Dashboard):
-    """Check each page in both themes and at several widths. At 200 % zoom, an 800-pixel window is 400 pixels wide.
+    """Check each page in both themes and at several widths.
 
     The fixture `tab` reports violations of the content security policy.
     """
@@ -140,9 +141,7 @@ async def test_pages_are_accessible_and_leak_no_key(tab: Visit, dashboard: Dashb
             await tab.page.emulate_media(color_scheme=theme)
             found = await axe.run(tab.page, options=options)
             assert found.violations_count == 0, f"{address}, {theme}: {found.generate_report()}"
-        for width in (400, 1000, 1280):
-            await tab.page.set_viewport_size({"width": width, "height": 800})
-            assert await tab.page.evaluate("document.documentElement.scrollWidth") <= width, address
+        await check_layout(tab.page)
     key = await tab.page.evaluate("localStorage.getItem('key')")
     assert len(key) > 40
     assert await tab.context.cookies() == []
@@ -160,14 +159,15 @@ async def test_failed_task_and_its_successor_show_without_reload(tab: Visit, das
     (first,) = tasks_of_web(dashboard, 1)
 
     def fail(tx: Transaction) -> None:
-        status = TaskStatus(cluster.clock.now(), TaskState.FAILED, "started", f"task: non-zero exit (1): {MARKUP}")
+        status = TaskStatus(cluster.clock.now(), TaskState.FAILED, "started", f"task: non-zero exit (1): {MARKUP * 20}")
         tx.update(replace(tx.task(first.id), status=status))
 
     await cluster.write(fail)
     row = tab.page.locator("tbody tr", has_text="web.1")
     await expect(row).to_contain_text(f"non-zero exit (1): {MARKUP}")
     await expect(row).to_contain_text("running")
-    await row.get_by_role("link", name="non-zero exit").click()
+    assert (await row.bounding_box())["height"] < 40  # one line
+    await row.get_by_role("link", name="non-zero exit").click(position={"x": 5, "y": 5})
     await expect(tab.page.locator(".heading")).to_contain_text("failed")
 
 
@@ -257,6 +257,23 @@ async def test_log_follows_and_filters_the_lines_of_all_nodes(
     say(tasks[1], "hello from the next leader\n")
     await expect(log.last).to_contain_text("hello from the next leader")
     await expect(log).to_have_count(6)
+
+
+async def test_newest_line_of_a_log_is_in_view_and_a_phone_has_a_menu(
+    tab: Visit, dashboard: Dashboard, monkeypatch: pytest.MonkeyPatch
+):
+    page, now = tab.page, dashboard.cluster.clock.now()
+    (task,) = tasks_of_web(dashboard, 2)
+    lines = [LogLine(task.service_id, task.node_id, task.id, now, data=b"line %d\n" % number) for number in range(90)]
+    monkeypatch.setattr(dashboard.cluster, "lines", lines)
+    await page.goto("/service/web/logs")
+    for width in (1280, PHONE):
+        await page.set_viewport_size({"width": width, "height": 600})
+        await expect(page.get_by_text("line 89")).to_be_in_viewport(ratio=1)
+    await page.get_by_role("button", name="Menu").click()
+    await page.get_by_role("link", name="Nodes").click()
+    await expect(page.locator("h1")).to_have_text("Nodes")
+    await expect(page.locator("#areas")).to_be_hidden()
 
 
 async def test_log_of_a_stack_has_the_lines_of_its_services_and_of_a_new_one(tab: Visit, dashboard: Dashboard):

@@ -13,6 +13,7 @@ from playwright.async_api import Browser, Page, expect
 
 from core.model import CopyKind, NodeState, VolumeAction, VolumeCopy
 from tests.dashboard.dashboards import Dashboard, run_dashboard
+from tests.dashboard.layout import check_layout
 from tests.dashboard.test_pages import CHECKS_OF_COLORS, EVERY_CHECK, MARKUP, open_without_reload
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.volume_agents import MIB, VolumeAgents, run_database
@@ -50,9 +51,7 @@ async def check_accessibility(page: Page) -> None:
         await page.emulate_media(color_scheme=theme)
         found = await Axe(axe_script="").run(page, options=options)
         assert found.violations_count == 0, f"{theme}: {found.generate_report()}"
-    for width in (400, 1000, 1280):
-        await page.set_viewport_size({"width": width, "height": 800})
-        assert await page.evaluate("document.documentElement.scrollWidth") <= width
+    await check_layout(page)
 
 
 async def test_lost_home_and_failed_backup_need_attention_with_their_commands(page: Page, dashboard: Dashboard):

@@ -71,7 +71,7 @@ PURE_MODULES = {
     "pyswarm/daemon/api": "audited_calls host_addresses own_fields",
     "pyswarm/daemon/api/history": "*",
     "pyswarm/daemon/wire": "discovery",
-    "pyswarm/dashboard": "actions cluster usage",
+    "pyswarm/dashboard": "actions cluster plans usage volume_actions",
     "pyswarm/dashboard/views": "*",
     "pyswarm/tools/check": "findings",
     "pyswarm/tools/monitoring": "*",

@@ -16,7 +16,7 @@ const AREAS = [
   ["networks", "Networks", "/networks"],
   ["volumes", "Volumes", "/volumes"],
   ["images", "Images", "/images"],
-  ...(IS_HOSTED ? [["teams", "Teams", "/teams"]] : []),
+  ["access", "Access", "/teams"],
 ];
 const REDRAW = 5000;
 
@@ -97,7 +97,15 @@ async function showSignIn() {
 function open(address, replace = false) {
   history[replace ? "replaceState" : "pushState"](null, "", address);
   live.turn();
+  showMenu(false);
 }
+
+/** Show or hide the pages and the summary, which only narrow windows keep in a menu. */
+function showMenu(isShown) {
+  $("menu").ariaExpanded = String(isShown);
+}
+
+$("menu").onclick = () => showMenu($("menu").ariaExpanded === "false");
 
 document.addEventListener("click", (event) => {
   const link = event.target.closest?.("a[href]:not([target])");

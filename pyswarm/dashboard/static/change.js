@@ -8,7 +8,7 @@ import { IS_HOSTED, post } from "./live.js";
 const REPORT = 6000;
 let clearing = 0;
 
-/** Draw the buttons of a service, node or task. */
+/** Draw the buttons of a service, node, task, stack or volume. */
 export function buttons({ name, target, buttons }) {
   const press = (button) => {
     if (button.opens) return open(button.opens, "_blank", "noopener");
@@ -71,7 +71,7 @@ class Change {
     try {
       await post("/change", { ...this.request(), command: this.plan.command });
       this.dialog.close();
-      report(`Done: ${this.plan.command}`);
+      report(`${this.plan.continues ? "Started" : "Done"}: ${this.plan.command}`);
     } catch ({ message }) {
       Object.assign(this, { busy: false, error: message });
       this.show();

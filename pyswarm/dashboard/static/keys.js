@@ -4,14 +4,14 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 
 const ROWS = "#main tbody td:first-child a, #main .problems strong a";
-const PLACES = { s: "/", n: "/nodes", k: "/stacks", r: "/routes", w: "/networks", v: "/volumes", i: "/images" };
+const PLACES = { s: "/", n: "/nodes", k: "/stacks", r: "/routes", w: "/networks", v: "/volumes", i: "/images", a: "/teams" };
 const HELP = [
   ["/", "Find"],
   ["↓ ↑", "Next and previous row, from Find or a row"],
   ["Enter", "Open the row"],
   ["g s, g n", "Go to services, to nodes"],
   ["g k, g w", "Go to stacks, to networks"],
-  ["g r", "Go to routes"],
+  ["g r, g a", "Go to routes, to access"],
   ["g v, g i", "Go to volumes, to images"],
   ["l", "Logs"],
   ["s", "Shell"],

@@ -88,9 +88,20 @@ function providerButton(provider) {
   return button(`Log in with ${host}`, () => goToProvider(provider), "submit");
 }
 
-/** Draw who is logged in, with the buttons for this login. `leave` is called after a logout. */
+/** Draw a button with the user's name, which offers the actions for this login. `leave` is called after a logout. */
 export function account(user, leave) {
-  return [h("strong", {}, user), button("Log in on a terminal", invite), button("Log out", () => logOut(leave))];
+  return h("button", { type: "button", title: `Logged in as ${user}`, onclick: () => showAccount(user, leave) }, user);
+}
+
+function showAccount(user, leave) {
+  const dialog = openDialog(`Logged in as ${user}`);
+  const choice = (text, next) =>
+    button(text, () => {
+      dialog.close();
+      next();
+    });
+  const choices = [choice("Log in on a terminal", invite), choice("Log out", () => logOut(leave))];
+  dialog.show(h("div", { class: "buttons" }, choices, button("Close", dialog.close)));
 }
 
 async function invite() {

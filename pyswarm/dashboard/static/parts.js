@@ -33,6 +33,12 @@ function time(at) {
   return h("time", { datetime: moment.toISOString(), title: moment.toLocaleString() }, age(at));
 }
 
+/** Draw a time like 2027-01-15 02:30:00, in the browser's time zone. */
+function dateAndTime(at) {
+  const moment = new Date(at * 1000);
+  return h("time", { datetime: moment.toISOString(), title: moment.toString() }, moment.toLocaleString("sv"));
+}
+
 /** Draw a cell: a text, or an object with a text and more (see views/parts.py). */
 export function cell(value) {
   if (typeof value === "string") return value;
@@ -40,6 +46,9 @@ export function cell(value) {
   if (value.items) return h("ul", { class: "items" }, value.items.map((item) => h("li", {}, cell(item))));
   if (value.href) return h("a", { href: value.href, title: value.href, target: "_blank", rel: "noreferrer" }, value.text);
   if (value.clock) return timeOfDay(value.clock);
+  if (value.buttons) return buttons(value);
+  if (value.moment) return dateAndTime(value.moment);
+  if (value.brief) return brief(value);
   if (value.plot) return [value.text, plotted(value, smallPlot)];
   const text = value.spans ? withCommands(value.spans) : value.text || (value.at ? time(value.at) : "");
   const content = value.to ? h("a", { href: value.to }, text) : text;
@@ -47,7 +56,14 @@ export function cell(value) {
     value.tone ? h("span", { class: `tone ${value.tone}` }, content) : content,
     value.text && value.at ? h("span", { class: "dim" }, " ", time(value.at), " ago") : null,
     value.command ? [" ", command(value.command)] : null,
+    value.link ? [" ", cell(value.link)] : null,
   ];
+}
+
+/** Draw as much of a text as fits in one line, after its age. */
+function brief({ text, to, at }) {
+  const since = at ? h("span", { class: "dim" }, time(at), " ago: ") : null;
+  return h("div", { class: "brief", title: text }, since, cell({ text, to }));
 }
 
 function plotted(value, plot) {
@@ -69,7 +85,8 @@ export function heading({ title, heading }) {
     "div",
     { key: "heading", class: "heading" },
     h("div", { class: "title" }, h("h1", {}, title), actions && buttons(actions)),
-    h("dl", {}, facts.map(({ label, value }) => h("div", { key: label }, h("dt", {}, label), h("dd", {}, cell(value))))),
+    facts.length > 0 &&
+      h("dl", {}, facts.map(({ label, value }) => h("div", { key: label }, h("dt", {}, label), h("dd", {}, cell(value))))),
     tabs &&
       h(
         "nav",
@@ -106,7 +123,7 @@ function problem({ key, title, text, spans, tone, reasons, details, logs }) {
   );
 }
 
-function table({ title, columns, rows, empty, range, previous, next }) {
+function table({ title, columns, rows, empty, range, previous, next, links = [] }) {
   // The last column takes the rest of the width. Numbers must stay beside the other columns.
   const rest = columns.at(-1).number && h("td", {});
   return h(
@@ -127,13 +144,14 @@ function table({ title, columns, rows, empty, range, previous, next }) {
         ),
       ),
     rows.length === 0 && h("p", { class: "dim" }, empty),
-    range &&
+    (range || links.length > 0) &&
       h(
         "nav",
         { class: "rows", "aria-label": "Rows" },
-        h("span", {}, range),
+        range && h("span", {}, range),
         previous && h("a", { href: previous }, "Previous"),
         next && h("a", { href: next }, "Next"),
+        links.map(cell),
       ),
   );
 }
@@ -145,11 +163,14 @@ function columnHeading(column) {
 
 function tableCell(column, value) {
   const content = cell(value);
-  return h("td", { class: kind(column) }, column.long ? h("div", { class: "long" }, content) : content);
+  const isEmpty = [content].flat().every((item) => !item);
+  // Narrow windows show each cell with its title, in place of the table's heading.
+  const attributes = { class: kind(column), "data-title": !isEmpty && column.title };
+  return h("td", attributes, h("div", { class: column.long && "long" }, content));
 }
 
-function kind({ number, minor }) {
-  return [number && "number", minor && "minor"].filter(Boolean).join(" ");
+function kind({ number }) {
+  return number && "number";
 }
 
 function plots({ items }) {

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.audit import audit_page, audit_reads
 from pyswarm.dashboard.views.find import find_page
 from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
@@ -17,6 +18,7 @@ from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import node_name
 from pyswarm.dashboard.views.teams import team_reads, teams_page
+from pyswarm.dashboard.views.users import user_page, user_reads, users_page
 from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 
 _LISTS: Mapping[str, Callable[[Context], View]] = {
@@ -27,6 +29,8 @@ _LISTS: Mapping[str, Callable[[Context], View]] = {
     "volumes": volumes_page,
     "images": images_page,
     "teams": teams_page,
+    "users": users_page,
+    "audit": audit_page,
     "find": find_page,
 }
 _OBJECTS: Mapping[str, Callable[[Context], View]] = {
@@ -36,9 +40,19 @@ _OBJECTS: Mapping[str, Callable[[Context], View]] = {
     "stack": stack_page,
     "network": network_page,
     "volume": volume_page,
+    "user": user_page,
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
-_READS = {"service": service_reads, "task": task_reads, "node": node_reads, "stack": stack_reads, "teams": team_reads}
+_READS = {
+    "service": service_reads,
+    "task": task_reads,
+    "node": node_reads,
+    "stack": stack_reads,
+    "teams": team_reads,
+    "users": user_reads,
+    "user": user_reads,
+    "audit": audit_reads,
+}
 _WITH_ROUTES = {"": False, "find": False, "routes": True, "service": True, "stack": True}
 """The pages that show routes, and whether they also show the traffic."""
 
@@ -143,7 +157,7 @@ def home(context: Context) -> View:
     parts = problem_parts(context)
     if cluster.services:
         parts.append(services_table(context, cluster.services.values()))
-    elif not cluster.may_change(""):
+    elif not cluster.is_admin:
         parts.append({"kind": "empty", "text": "Your teams have no service yet."})
     else:
         parts.append({"kind": "empty", "text": "No service runs yet. Create one:", "command": _FIRST_SERVICE})

@@ -58,7 +58,7 @@ class Column(Generic[T]):
     """Returns the value by which the column sorts the items. Without it, users cannot sort by the column."""
     is_number: bool = False
     is_minor: bool = False
-    """Whether narrow windows leave out the column."""
+    """Whether the column is left out if all its cells are empty."""
     is_long: bool = False
     """Whether long texts of the column may be wrapped. The last column is always wrapped."""
 
@@ -76,6 +76,7 @@ def cell(text: str, *, to: str = "", tone: Tone = "", **more: object) -> View:
     """Return a cell with a link or a tone.
 
     `more` are further fields: `at` is a time that the browser shows as an age, and `command` a text to copy.
+    `link` is a cell that follows the text. With `brief`, the text gets only one line.
     """
     return {"text": text, **{key: value for key, value in {"to": to, "tone": tone, **more}.items() if value}}
 
@@ -83,6 +84,11 @@ def cell(text: str, *, to: str = "", tone: Tone = "", **more: object) -> View:
 def age(seconds: float, tone: Tone = "") -> Cell:
     """Return a cell with the age of a time, given in seconds since 1970. For 0, return an empty text."""
     return cell("", at=seconds, tone=tone) if seconds > 0 else ""
+
+
+def moment(seconds: float) -> Cell:
+    """Return a cell with a date and time, which the browser shows in its time zone. For 0, return an empty text."""
+    return cell("", moment=seconds) if seconds > 0 else ""
 
 
 def facts(**values: object) -> list[View]:
@@ -161,8 +167,6 @@ def _heading(page: Page, column: Column[T], chosen: str, descending: bool) -> Vi
     shown: View = {"title": column.title}
     if column.is_number:
         shown["number"] = True
-    if column.is_minor:
-        shown["minor"] = True
     if column.is_long:
         shown["long"] = True
     if column.order is not None:

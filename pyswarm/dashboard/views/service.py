@@ -21,7 +21,7 @@ from pyswarm.dashboard.views.problems import explanation_of, problem_parts
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.routes import route_links, routes_by_service, routes_tables
 from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
-from pyswarm.dashboard.views.settings import settings_table
+from pyswarm.dashboard.views.settings import settings_parts
 from pyswarm.dashboard.views.sidecars import sidecar_facts
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_running, is_unhealthy, is_wanted, log_part, slots
@@ -67,7 +67,7 @@ def service_page(context: Context) -> View:
         "logs": _logs,
         "day": _last_day,
         "history": _history,
-        "settings": _settings,
+        "settings": settings_parts,
         "placement": _placement,
     }
     return {
@@ -146,10 +146,6 @@ def _logs(context: Context, service: api.Service) -> list[View]:
 
 def _last_day(context: Context, service: api.Service) -> list[View]:
     return last_day_parts(context, last_day_of("services", service["ID"]))
-
-
-def _settings(context: Context, service: api.Service) -> list[View]:
-    return [settings_table(context, service)]
 
 
 def _placement(context: Context, service: api.Service) -> list[View]:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from pyswarm.common import api
 from pyswarm.common.spec_changes import FieldChange, changes
-from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, cell, table
+from pyswarm.dashboard.views.parts import Cell, Column, Context, Page, Tone, View, cell, table
 from pyswarm.dashboard.views.ports import ports_text
 from pyswarm.dashboard.views.setting_values import in_words, value_lines
 
@@ -49,11 +49,11 @@ _PRIVATE = (f"{_CONTAINER}Env.", "TaskTemplate.LogDriver.Options.")
 _HIDDEN = "(hidden)"
 
 
-def settings_table(context: Context, service: api.Service) -> View:
+def settings_parts(context: Context, service: api.Service) -> list[View]:
     """Return a table of the service's settings. Those that the last update has changed come first.
 
-    Earlier values that may be passwords are hidden. A read-only dashboard also hides the present values of environment
-    variables and of options for drivers.
+    The browser gets values that may be passwords only on request. Users who cannot change the service never get
+    earlier ones, nor those of variables and of options for drivers.
     """
     names = context.cluster.network_names
     spec = service["Spec"]
@@ -61,25 +61,40 @@ def settings_table(context: Context, service: api.Service) -> View:
     changed = {change.field: change for change in _changes(previous, spec, names)} if previous else {}
     present = [item for item in _changes(_EMPTY_SPEC, spec, names) if item.field not in changed]
     present.sort(key=lambda item: _name(item.field))
+    rows = [*changed.values(), *present]
+    is_requested = context.page.query.get("values") == "shown"
+    may_see_all = context.has_buttons(spec["Name"])
+    shows_all = is_requested and may_see_all
 
-    def before(change: FieldChange) -> Cell:
-        if change.field not in changed:
-            return ""
-        is_hidden = change.is_private and change.before is not None
-        return _value_cell(context, change.field, _HIDDEN if is_hidden else change.before, "busy")
+    def show(change: FieldChange, value: object, shows_private: bool, tone: Tone = "") -> Cell:
+        if change.is_private and value is not None and not shows_private:
+            return _value_cell(change.field, _HIDDEN, tone)
+        return _value_cell(change.field, value if shows_all else _hide(change.field, value), tone)
+
+    def show_before(change: FieldChange) -> Cell:
+        return show(change, change.before, shows_all, "busy") if change.field in changed else ""
 
     columns: list[Column[FieldChange]] = [
         Column("Setting", lambda change: _name(change.field), is_long=True),
-        Column("Value", lambda change: _value_cell(context, change.field, change.after), is_long=True),
+        Column("Value", lambda change: show(change, change.after, is_requested), is_long=True),
     ]
     if changed:
-        columns.append(Column("Before the last update", before))
-    return table(context.page, columns, [*changed.values(), *present], lambda change: change.field, title="")
+        columns.append(Column("Before the last update", show_before))
+    listed = table(context.page, columns, rows, lambda change: change.field)
+    if any(change.is_private for change in rows):
+        return [_values_switch(context.page, is_requested, may_see_all), listed]
+    return [listed]
 
 
-def _value_cell(context: Context, path: str, value: object, tone: Tone = "") -> Cell:
-    if context.is_read_only:
-        value = _hide(path, value)
+def _values_switch(page: Page, is_requested: bool, may_see_all: bool) -> View:
+    if not is_requested:
+        text = "Values that may have passwords are hidden."
+        return {"kind": "text", "text": text, "link": cell("Show values", to=page.link(values="shown"))}
+    text = "All values are shown." if may_see_all else "Some values stay hidden, because you cannot change the service."
+    return {"kind": "text", "text": text, "link": cell("Hide values", to=page.link(values=""))}
+
+
+def _value_cell(path: str, value: object, tone: Tone) -> Cell:
     cells = [cell(line, tone=tone) if tone else line for line in _lines(path, value)]
     return cells[0] if len(cells) == 1 else {"list": cells}
 

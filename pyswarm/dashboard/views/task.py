@@ -117,7 +117,7 @@ def _others(context: Context, task: api.ShortTask) -> list[View]:
         Column("State", lambda other: show_state(context.cluster, other)),
         Column("Since", lambda other: age(state_since(context.cluster, other)), is_minor=True),
         Column("Node", lambda other: node_name(nodes, other.get("NodeID", ""))),
-        Column("Error", error_of),
+        Column("Error", lambda other: cell(error_of(other), brief=True) if error_of(other) else ""),
     ]
     return [table(context.page, columns, others, lambda other: other["ID"], title="Other tasks in this place")]
 

@@ -86,7 +86,9 @@ def _show_error(slot: Slot) -> Cell:
     error, failed = error_of(slot.task), slot.last_failure
     if error or failed is None:
         return error
-    return cell(error_of(failed) or failed["Status"]["State"], at=_since(failed), to=link("task", failed["ID"]))
+    text = error_of(failed) or failed["Status"]["State"]
+    has_recovered = slot.task["Status"]["State"] in ("running", "complete")
+    return cell(text, at=_since(failed), to=link("task", failed["ID"]), brief=has_recovered)
 
 
 def _newest_run_first(slot: Slot) -> float:

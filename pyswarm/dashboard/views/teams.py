@@ -7,7 +7,8 @@ from pyswarm.client.connection import ApiPath
 from pyswarm.client.texts.teams import amount_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
-from pyswarm.dashboard.views.parts import Cell, Column, Context, Page, View, cell, table
+from pyswarm.dashboard.views.access import access_page
+from pyswarm.dashboard.views.parts import Cell, Column, Context, Page, View, cell, table, unread
 
 _TEAMS = ApiPath[list[api.Team]]("/pyswarm/teams")
 
@@ -27,7 +28,7 @@ def teams_page(context: Context) -> View:
     teams = cluster.response(_TEAMS)
     rows = sorted(teams or (), key=lambda team: team["Spec"]["Name"])
     part = table(context.page, columns, rows, lambda team: team["ID"], title="Usage / quota", empty="There is no team.")
-    return {"title": "Teams", "area": "teams", "parts": [{"kind": "loading"} if teams is None else part]}
+    return access_page(context, [unread(cluster, _TEAMS) if teams is None else part])
 
 
 def _amount(cluster: Cluster, resource: Resource, team: api.Team) -> Cell:

@@ -1,14 +1,13 @@
 """The list of the cluster's volumes, and the page of a volume with its copies and backups."""
 
-import shlex
-
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
-from pyswarm.client.texts.volumes import pause_of, readability_of, snapshot_notes
+from pyswarm.client.texts.volumes import pause_of, readability_of
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
-from pyswarm.dashboard.views.parts import Cell, Column, Context, View, age, cell, facts, missing, table
+from pyswarm.dashboard.views.backups import backup_buttons, backup_parts, last_restore
+from pyswarm.dashboard.views.parts import Column, Context, View, age, facts, missing, table
 from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.volume_table import (
@@ -29,8 +28,6 @@ _COPIES = {
     "mirror": "local copy for backups",
     "volume": "another volume with this name",
 }
-_SHORT_ID = 8
-"""The length of a snapshot's id in restic's output."""
 
 
 def volumes_page(context: Context) -> View:
@@ -53,12 +50,12 @@ def volume_page(context: Context) -> View:
     return {
         "title": volume["Name"],
         "area": "volumes",
-        "heading": {"facts": _facts(cluster, volume)},
+        "heading": {"facts": _facts(cluster, volume), "actions": backup_buttons(context, volume)},
         "parts": [
             *problem_parts(context),
             services_table(context, users, title="Used by", empty="No service uses this volume."),
             _copies(context, volume),
-            _backups(context, volume),
+            *backup_parts(context, volume),
         ],
     }
 
@@ -75,6 +72,7 @@ def _facts(cluster: Cluster, volume: api.Volume) -> list[View]:
         Last_backup=show_runs(backup),
         Backup_pause=pause_of(backup),
         Readable=readability_of(backup["Check"]) if backup and "Check" in backup else "",
+        Restored=last_restore(volume),
         Standby=standby and _schedule(standby, standby["Hostname"]),
         Last_copy=show_runs(standby),
         Standby_pause=pause_of(standby),
@@ -109,28 +107,4 @@ def _copies(context: Context, volume: api.Volume) -> View:
         lambda copy: f"{copy['NodeID']} {copy['ID']}",
         title="Copies",
         empty="No node has a copy of this volume.",
-    )
-
-
-def _backups(context: Context, volume: api.Volume) -> View:
-    def show_trial(snapshot: api.Snapshot) -> Cell:
-        name, short = volume["Name"], snapshot["ID"][:_SHORT_ID]
-        command = ("pyswarm", "volume", "restore", name, "--from", short, "--as", f"{name}-{short}")
-        return cell("", command=shlex.join(command))
-
-    columns: list[Column[api.Snapshot]] = [
-        Column("Snapshot", lambda snapshot: snapshot["ID"][:_SHORT_ID]),
-        Column("Age", lambda snapshot: age(seconds_of(snapshot.get("At", "")))),
-        Column("Size", show_volume_size, is_number=True),
-        Column("Note", lambda snapshot: "; ".join(snapshot_notes(snapshot)), is_minor=True),
-        Column("Restore under another name", show_trial, is_minor=True),
-    ]
-    newest_first = volume["Snapshots"][::-1]
-    return table(
-        context.page,
-        columns,
-        newest_first,
-        lambda snapshot: snapshot["ID"],
-        title="Backups",
-        empty="This volume has no backup.",
     )

@@ -342,7 +342,10 @@ async def test_person_signs_in_with_a_browser(node, cluster) -> None:
         site.register(f"{gateway.link}/callback")
         await gateway.add_team("shop")
         await add_user(gateway, "ana", email="ana@example.com")
-        for email, shown in (("eve@example.com", "no user has the address"), ("ana@example.com", "Log out")):
+        for email, shown in (
+            ("eve@example.com", "no user has the address"),
+            ("ana@example.com", "Your teams have no service yet"),
+        ):
             async with visit(browser, ignore_https_errors=True) as tab:
                 await tab.page.goto(str(gateway.link))
                 await tab.page.get_by_role("button", name="Log in with 127.0.0.1").click()

@@ -55,7 +55,7 @@ def volume(name: str, *services: str, node_name: str = "w1", **fields: Json) -> 
     place = {"NodeID": f"id-{node_name}", "Hostname": node_name, "NodeState": "ready"}
     state = {"Bound": True, "Size": 10 << 20, "Placement": "pin", "Labels": {}, "Removing": False}
     lists = {"Services": list(services), "Problems": [], "Snapshots": [], "Copies": []}
-    return {"ID": f"id-{name}", "Name": name, **place, **state, **lists, **fields}
+    return {"ID": f"id-{name}", "Name": name, "Generation": 1, **place, **state, **lists, **fields}
 
 
 def cluster(services: list[Json], nodes: list[Json], tasks: list[Json], volumes: Sequence[Json] = ()) -> Cluster:

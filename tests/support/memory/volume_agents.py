@@ -89,8 +89,8 @@ class VolumeAgents:
         await self.cluster.control.command_volume(VolumeCommand(action, "data", **fields))
 
 
-async def run_database(cluster: MemoryCluster, mount: Mount, **spec) -> VolumeAgents:
-    """Add the workers w1 and w2, the backup target `nas`, and the service `db`, whose task runs on w1."""
+async def run_database(cluster: MemoryCluster, mount: Mount, name: str = "db", **spec) -> VolumeAgents:
+    """Add the workers w1 and w2, the backup target `nas`, and the service `name`, whose task runs on w1."""
     agents = VolumeAgents(cluster)
     secret = Secret(new_id(), spec=SecretSpec("keys", data=b"RESTIC_PASSWORD=x"))
     await cluster.write(lambda tx: tx.create(secret))
@@ -98,7 +98,7 @@ async def run_database(cluster: MemoryCluster, mount: Mount, **spec) -> VolumeAg
     await agents.add("w1")
     on_workers = Placement(constraints=("node.role==worker",))
     task = TaskSpec(container=ContainerSpec(image="postgres", mounts=(mount,)), placement=on_workers)
-    await cluster.control.create_service(ServiceSpec("db", task=task, replicas=1, **spec), b"db")
+    await cluster.control.create_service(ServiceSpec(name, task=task, replicas=1, **spec), b"db")
     await agents.add("w2")
     await agents.follow_orders()
     return agents

@@ -3,9 +3,10 @@ from typing import Any
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from pyswarm.dashboard.actions import Plan, plan, reads_for_plan
+from pyswarm.dashboard.actions import plan, reads_for_plan
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.commands import run_command
+from pyswarm.dashboard.plans import Plan
 from pyswarm.dashboard.views.buttons import fingerprint, node_buttons, service_buttons
 from tests.support.data.dashboard_data import cluster, node, service, task, volume
 

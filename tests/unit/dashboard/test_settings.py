@@ -26,10 +26,12 @@ EVERYTHING = replace(
 )
 
 
-def settings(spec: ServiceSpec, previous: ServiceSpec | None = None, **fields: Json) -> dict[str, Json]:
+def settings(
+    spec: ServiceSpec, previous: ServiceSpec | None = None, values: str = "shown", **fields: Json
+) -> dict[str, Json]:
     before = {"PreviousSpec": show_service_spec(previous)} if previous else {}
     found = cluster([service("web", Spec=show_service_spec(spec), **before)], [], [])
-    return rows(view(found, "/service/id-web/settings", **fields))
+    return rows(view(found, f"/service/id-web/settings?values={values}", **fields))
 
 
 @pytest.mark.parametrize(
@@ -83,10 +85,12 @@ def test_options_of_docker_run_are_shown_in_words():
     assert settings(spec, is_read_only=True)["Pre stop"]["Value"] == "command sh -c 'a b', env (hidden)"
 
 
-def test_changes_do_not_show_earlier_passwords():
+def test_passwords_are_shown_only_on_request():
     old, new = (
         replace(BASE, task=replace(BASE.task, container=replace(BASE.task.container, env=(f"PASSWORD={word}",))))
         for word in ("hunter1", "hunter2")
     )
     assert difference(show_service_spec(new), show_service_spec(old), {}) == "Env PASSWORD changed"
-    assert "hunter1" not in texts(settings(new, old))
+    assert "hunter" not in texts(settings(new, old, values=""))
+    assert "hunter" not in texts(settings(new, old, is_read_only=True))
+    assert "hunter2 hunter1" in texts(settings(new, old))

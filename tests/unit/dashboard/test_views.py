@@ -155,8 +155,9 @@ def test_read_only_dashboard_hides_environment_and_buttons():
     web["Spec"]["TaskTemplate"]["ContainerSpec"].update(Env=["PASSWORD=hunter2"], Mounts=mounts)
     web["Spec"]["TaskTemplate"]["LogDriver"] = {"Name": "splunk", "Options": {"splunk-token": "hunter2"}}
     found = cluster([web], [], [])
-    assert "hunter2" in texts(view(found, "/service/web/settings"))
-    shown = view(found, "/service/web/settings", is_read_only=True)
+    assert "hunter2" in texts(view(found, "/service/web/settings?values=shown"))
+    assert "hunter2" not in texts(view(found, "/service/web/settings"))
+    shown = view(found, "/service/web/settings?values=shown", is_read_only=True)
     assert "Env PASSWORD (hidden) none" in texts(shown)
     assert "hunter2" not in texts(shown)
     assert shown["heading"]["actions"] is None

@@ -5,10 +5,13 @@ The loader of compose files takes long to import, so it is imported only for a n
 
 import os
 from collections.abc import Iterable, Sequence
+from functools import cache
+
+import click
 
 from core.errors import InvalidArgument
 from core.settings.labels import STACK
-from pyswarm.cli.output.printing import print_once
+from core.text import printable
 from pyswarm.client.compose.discovery import NoProject, may_be_in_project
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import name_of, services_by_name
@@ -33,7 +36,7 @@ def full_names(client: Client, references: Sequence[str]) -> tuple[str, ...]:
     try:
         stack = project_stack()
     except InvalidArgument as error:  # the reference may be an id, which needs no project
-        print_once(f"note: short names of services do not work here: {error.message}")
+        _note_once(f"note: short names of services do not work here: {error.message}")
         return tuple(references)
     deployed = list(services_by_name(client, stack)) if stack else []
     return tuple(name_in(stack, item, deployed) if item in others else item for item in references)
@@ -82,3 +85,8 @@ def project_stack() -> str:
 
 def _service_part(reference: str) -> str:
     return reference.partition(".")[0]
+
+
+@cache
+def _note_once(text: str) -> None:
+    click.echo(printable(text), err=True)

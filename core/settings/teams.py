@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 from enum import IntEnum
+from math import ceil
 from posixpath import normpath
 from typing import NamedTuple
 
@@ -16,6 +17,8 @@ from core.units import format_size
 
 _NAME = re.compile(r"(?=.{1,40}\Z)(?!cache\Z|pyswarm)[a-z0-9]+(?:-[a-z0-9]+)*", re.DOTALL)
 _STACK = re.compile(r"[^_./]*")
+ROOT_EXCEPTIONS = ("bind:", "device:", "cap:", "label:pyswarm.", "label:io.pyswarm.", "label:*", "network:host")
+"""With an exception that begins like this, deployers may become root on the nodes."""
 NAME_RULE = "use up to 40 lower-case letters, digits and single hyphens, and neither `cache` nor `pyswarm...`"
 
 
@@ -29,14 +32,24 @@ class Resource(NamedTuple):
     show: Callable[[int], str] = str
     hint: str = ""
     """Further sentences for the error about an exceeded quota."""
+    as_argument: Callable[[int], str] = str
+    """Returns a value of the flag that is at least the amount."""
+
+
+def _in_mebibytes(size: int) -> str:
+    return f"{ceil(size / (1 << 20))}M"
+
+
+def _in_cpus(nano_cpus: int) -> str:
+    return f"{ceil(nano_cpus / 10**7) / 100:g}"
 
 
 _KEPT_IMAGES = ". A deployment needs room for three versions: the new one, the running one, and that for a rollback"
 RESOURCES = (
     Resource("tasks", "Tasks", "tasks"),
-    Resource("cpus", "NanoCPUs", "CPUs", lambda nano_cpus: f"{nano_cpus / 1e9:g}"),
-    Resource("memory", "MemoryBytes", "memory", format_size),
-    Resource("images", "ImageBytes", "images", format_size, _KEPT_IMAGES),
+    Resource("cpus", "NanoCPUs", "CPUs", lambda nano_cpus: f"{nano_cpus / 1e9:g}", as_argument=_in_cpus),
+    Resource("memory", "MemoryBytes", "memory", format_size, as_argument=_in_mebibytes),
+    Resource("images", "ImageBytes", "images", format_size, _KEPT_IMAGES, _in_mebibytes),
     Resource("objects", "Objects", "objects"),
 )
 """In the order of the fields of `Quota`."""

@@ -34,12 +34,11 @@ FIELDS: dict[type, Fields] = {
         "image labels sysctls cap_add oom_score_adj stop_grace_period",
     ),
     model.RunOptions: Fields(
-        "platform pull_policy shm_size post_start pre_stop",
-        "devices gpus security_opt tmpfs",
-        "privileged device_cgroup_rules pid ipc uts userns_mode cgroup cgroup_parent runtime domainname annotations "
-        "storage_opt memswap_limit mem_swappiness oom_kill_disable cpuset cpu_shares cpu_period cpu_quota "
-        "cpu_rt_period cpu_rt_runtime blkio_weight blkio_weight_device device_read_bps device_write_bps "
-        "device_read_iops device_write_iops",
+        "platform pull_policy shm_size post_start pre_stop domainname mem_swappiness cpuset",
+        "devices gpus security_opt tmpfs ipc cgroup memswap_limit cpu_shares cpu_period cpu_quota",
+        "privileged device_cgroup_rules pid uts userns_mode cgroup_parent runtime annotations storage_opt "
+        "oom_kill_disable cpu_rt_period cpu_rt_runtime blkio_weight blkio_weight_device device_read_bps "
+        "device_write_bps device_read_iops device_write_iops",
     ),
     model.Hook: Fields("command user dir env", refused="privileged"),
     model.Privileges: Fields("selinux no_new_privileges", "seccomp apparmor", "seccomp_profile"),
@@ -108,6 +107,8 @@ VALUES = {
     "cap_add": "CHOWN DAC_OVERRIDE FSETID FOWNER MKNOD SETGID SETUID SETFCAP SETPCAP NET_BIND_SERVICE SYS_CHROOT KILL "
     "AUDIT_WRITE",
     "security_opt": "no-new-privileges no-new-privileges=true no-new-privileges=false",
+    "ipc": "private shareable none",
+    "cgroup": "private",
     "seccomp": "default",
     "apparmor": "default",
     "sysctls": "net.core.somaxconn net.ipv4.ip_local_port_range net.ipv4.ip_unprivileged_port_start "

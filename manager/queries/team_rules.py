@@ -26,6 +26,8 @@ from core.model import (
     Privileges,
     ResourceRequirements,
     Resources,
+    Router,
+    RouterSpec,
     RunOptions,
     ServiceMode,
     ServiceSpec,
@@ -44,11 +46,14 @@ from core.settings.socket_mounts import normal_path
 from core.settings.teams import covers, is_own, is_system_path, matches_pattern, port_range, stack_of
 from manager.queries.team_fields import FIELDS, HOST_FILES, LABELS, RESERVED_LABELS, VALUES
 from manager.queries.team_references import named_objects, named_ports, named_routes, volume_prefix
+from manager.queries.team_refusal import Refusal, allow_flag
 from manager.queries.teams import gateway_of, suits_team, team_of
 from manager.state.store import View, lookup
 
 _LONGEST_STOP = 3600 * SECOND
 """A task that is stopping no longer counts against the quota."""
+_MOST_CPU_SHARES = 4096
+"""Half of the router's weight, so that no team's task takes precedence over it."""
 _IMAGE_ID = re.compile(r"(sha256:)?[0-9a-f]+")
 _HUB = re.compile(r"((index\.)?docker\.io/)?(library/)?", re.IGNORECASE)
 _LOCAL_LAST_LABEL = re.compile(r"localhost|localdomain|invalid|\d+|0x[0-9a-f]*")
@@ -60,7 +65,7 @@ _PROJECT_COPY = re.compile(rf"/{re.escape(CLUSTER_REGISTRY)}/\w[\w.-]*")
 def broken_rules(view: View, spec: ServiceSpec) -> list[str]:
     """Return why a service may not have this spec. Outside teams, the only rule is not to use what a team owns."""
     if (team := team_of(view, spec.name)) is not None:
-        return list(dict.fromkeys(Rules(view, team.spec).of_service(spec)))
+        return list(dict.fromkeys(map(str, Rules(view, team.spec).of_service(spec))))
     return [
         f"{used} belongs to team {other.spec.name}, so only the team's stacks can use it"
         for other in view.all(Team)
@@ -98,25 +103,22 @@ class Rules:
         self._view = view
         self._team = team
 
-    def refusal(self, what: str, flag: str = "") -> str:
-        """Return the text of a broken rule. `flag` is that of `team update` with which an admin can lift it."""
+    def refusal(self, what: str, flag: str = "", drawback: str = "") -> Refusal:
         name = self._team.name
-        command = f"pyswarm team update {name} " if self._view.named(Team, name) else ""
-        way = f"An admin can allow it with `{command}{flag}`" if flag else "No exception allows it"
-        return f"the policy of team {name} refuses {what}. {way}"
+        return Refusal(name, what, flag, drawback, is_team_stored=self._view.named(Team, name) is not None)
 
-    def unless_allowed(self, exception: str, what: str) -> Iterator[str]:
+    def unless_allowed(self, exception: str, what: str) -> Iterator[Refusal]:
         if exception not in self._team.allow:
-            yield self.refusal(what, f"--allow {exception}")
+            yield self.refusal(what, allow_flag(exception))
 
-    def of_object(self, noun: str, name: str, labels: Mapping[str, str]) -> Iterator[str]:
+    def of_object(self, noun: str, name: str, labels: Mapping[str, str]) -> Iterator[Refusal]:
         """Yield the rules about the labels of one of the team's objects."""
         stack = labels.get(STACK, stack_of(name))
         if stack != stack_of(name):
             yield self.refusal(f"the name {name} in the stack {quoted(stack)}: such names belong to {stack_of(name)}")
         yield from self._labels(noun, labels)
 
-    def of_fields(self, item: Any) -> Iterator[str]:
+    def of_fields(self, item: Any) -> Iterator[Refusal]:
         """Yield the fields of a dataclass, and of those in it, that are refused or unknown."""
         row = FIELDS.get(type(item))
         known = f"{row.free} {row.checked}".split() if row else []
@@ -129,7 +131,7 @@ class Rules:
             elif value != getattr(type(item)(), field.name):
                 yield self.refusal(f"the option {field.name} of {type(item).__name__}")
 
-    def of_service(self, spec: ServiceSpec) -> Iterator[str]:
+    def of_service(self, spec: ServiceSpec) -> Iterator[Refusal]:
         """Yield all rules that the spec breaks.
 
         Bind mounts come last, because the client finds a refused key by checking specs without the project's copies.
@@ -152,7 +154,7 @@ class Rules:
             yield from self._mount(spec, mount)
         yield from self._labels("service", _unused_path_labels(spec))
 
-    def of_volume(self, labels: Mapping[str, str]) -> Iterator[str]:
+    def of_volume(self, labels: Mapping[str, str]) -> Iterator[Refusal]:
         """Yield the rules about a volume's labels, which come from a mount or from `volume update`."""
         yield from self._labels("volume", labels)
         templated = [key for key, text in volumes.own_labels(labels).items() if "{{" in text]
@@ -168,11 +170,11 @@ class Rules:
         if settings.standby:
             yield from self.of_node(settings.standby.node)
 
-    def of_target(self, name: str) -> Iterator[str]:
+    def of_target(self, name: str) -> Iterator[Refusal]:
         if name:
             yield from self.unless_allowed(f"backup:{name}", f"the backup target {name}")
 
-    def of_node(self, ref: str) -> Iterator[str]:
+    def of_node(self, ref: str) -> Iterator[Refusal]:
         try:
             is_suitable = not ref or suits_team(self._team, lookup(self._view, Node, ref))
         except (NotFound, InvalidArgument):
@@ -180,13 +182,13 @@ class Rules:
         if not is_suitable:
             yield self.refusal(f"the node {ref}, which is outside the team's constraints", "--constraint-rm CONSTRAINT")
 
-    def of_values(self, what: str, values: Iterable[str]) -> Iterator[str]:
+    def of_values(self, what: str, values: Iterable[str]) -> Iterator[Refusal]:
         allowed = VALUES[what].split()
         for value in values:
             if value and value not in allowed:
                 yield self.refusal(f"{what} {quoted(value)}: teams can use {', '.join(allowed)}")
 
-    def _labels(self, noun: str, keys: Iterable[str]) -> Iterator[str]:
+    def _labels(self, noun: str, keys: Iterable[str]) -> Iterator[Refusal]:
         allowed = LABELS[noun].split()
         allowed += [item.removeprefix("label:") for item in self._team.allow if item.startswith("label:")]
         for key in keys:
@@ -197,9 +199,9 @@ class Rules:
             if key.startswith("traefik."):
                 yield self.refusal(f"{what}: use x-routes instead", "--allow 'label:traefik.*'")
             else:
-                yield self.refusal(what, f"--allow label:{key[:80]}")
+                yield self.refusal(what, allow_flag(f"label:{key[:80]}"))
 
-    def _capabilities_and_devices(self, container: ContainerSpec) -> Iterator[str]:
+    def _capabilities_and_devices(self, container: ContainerSpec) -> Iterator[Refusal]:
         for capability in container.cap_add:
             name = capability.upper().removeprefix("CAP_")
             if name not in VALUES["cap_add"].split():
@@ -209,20 +211,27 @@ class Rules:
             source = device.partition(":")[0] if is_path else device
             yield from self.unless_allowed(f"device:{source}", f"the device {source}")
 
-    def _resources(self, spec: ServiceSpec) -> Iterator[str]:
+    def _resources(self, spec: ServiceSpec) -> Iterator[Refusal]:
         container = spec.task.container
         resources = spec.task.resources or ResourceRequirements()
         reserved = resources.reservations or Resources()
         limits = resources.limits or Resources()
-        if _run_options(container).gpus or reserved.generic:
+        options = _run_options(container)
+        if options.gpus or reserved.generic:
             yield from self.unless_allowed("gpus", "gpus and generic resources")
         if container.oom_score_adj < 0:
             yield self.refusal("a negative oom_score_adj")
         swap_bytes = resources.swap_bytes or 0
         if not 0 <= swap_bytes <= limits.memory_bytes:
             yield self.refusal("more swap than the memory limit")
+        if not 0 <= options.memswap_limit <= 2 * limits.memory_bytes:
+            yield self.refusal("a memswap_limit of more than twice the service's memory limit")
+        if options.cpu_shares > _MOST_CPU_SHARES:
+            yield self.refusal(f"cpu_shares above {_MOST_CPU_SHARES}")
+        if options.cpu_period and options.cpu_quota <= 0:
+            yield self.refusal("cpu_period without cpu_quota, which would lift the default limit")
 
-    def _listed_values(self, spec: ServiceSpec) -> Iterator[str]:
+    def _listed_values(self, spec: ServiceSpec) -> Iterator[Refusal]:
         """Yield the rules about the options whose allowed values are in VALUES."""
         container = spec.task.container
         privileges = container.privileges or Privileges()
@@ -233,10 +242,15 @@ class Rules:
         yield from self.of_values("apparmor", [privileges.apparmor])
         yield from self.of_values("sysctls", container.sysctls)
         yield from self.of_values("ulimits", (limit.name for limit in container.ulimits))
-        yield from self.of_values("log driver", [log.name])
+        yield from self.of_values("ipc", [_run_options(container).ipc])
+        yield from self.of_values("cgroup", [_run_options(container).cgroup])
+        if log.name == "journald":
+            yield from self.unless_allowed("log:journald", "the log driver journald, which writes to the node's log")
+        else:
+            yield from self.of_values("log driver", [log.name])
         yield from self.of_values("log option", log.options)
 
-    def _foreign_objects(self, spec: ServiceSpec) -> Iterator[str]:
+    def _foreign_objects(self, spec: ServiceSpec) -> Iterator[Refusal]:
         for noun, name in named_objects(spec):
             if is_own(self._team, name):
                 continue
@@ -246,11 +260,11 @@ class Rules:
             else:
                 yield self.refusal(what)
 
-    def _image(self, image: str) -> Iterator[str]:
+    def _image(self, image: str) -> Iterator[Refusal]:
         if not is_cluster_image(image) and (reason := why_no_registry_image(image)):
             yield self.refusal(reason)
 
-    def _lifecycle(self, spec: ServiceSpec) -> Iterator[str]:
+    def _lifecycle(self, spec: ServiceSpec) -> Iterator[Refusal]:
         """Yield the rules about how tasks start and stop."""
         if spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
             yield from self.unless_allowed("global", "a global mode")
@@ -260,12 +274,12 @@ class Rules:
         if (spec.task.container.stop_grace_period or 0) > _LONGEST_STOP:
             yield self.refusal("a stop_grace_period of more than an hour")
 
-    def _mount_targets(self, container: ContainerSpec) -> Iterator[str]:
+    def _mount_targets(self, container: ContainerSpec) -> Iterator[Refusal]:
         for target in _targets(container, self._team):
             if "{{" in target or is_system_path(target):
                 yield self.refusal(f"a mount at {quoted(target)}, which may replace a part of /proc, /sys or /dev")
 
-    def _routes_and_ports(self, spec: ServiceSpec) -> Iterator[str]:
+    def _routes_and_ports(self, spec: ServiceSpec) -> Iterator[Refusal]:
         gateway = gateway_of(self._view)
         for route in named_routes(spec):
             yield from self.of_fields(route)
@@ -278,9 +292,17 @@ class Rules:
                     yield self.refusal(f"the host name {host}, because the gateway needs it")
         for port in named_ports(spec):
             if not _has_port(self._team, port):
-                yield self.refusal(f"the published port {port}: use a route or an automatic port", f"--ports {port}")
+                yield self._port_refusal(port)
 
-    def _networks(self, spec: ServiceSpec) -> Iterator[str]:
+    def _port_refusal(self, port: int) -> Refusal:
+        router = next((item.spec for item in self._view.all(Router)), RouterSpec())
+        flag = f"--ports {port}"
+        if port == router.http_port or (router.tls and port == router.https_port):
+            what = f"the published port {port}: use a route instead, like `x-routes: [HOST_NAME:CONTAINER_PORT]`"
+            return self.refusal(what, flag, drawback="all routes of the cluster need this port")
+        return self.refusal(f"the published port {port}: use a route or an automatic port", flag)
+
+    def _networks(self, spec: ServiceSpec) -> Iterator[Refusal]:
         stack = stack_of(spec.name)
         for name in _node_networks(spec):
             what = f"the nodes' network {name}: attach the service to one of the team, like {stack}_default"
@@ -291,12 +313,12 @@ class Rules:
             if is_own(self._team, name):
                 continue
             if f"network:{name}" not in self._team.allow:
-                exception = f"--allow network:{'NAME' if is_id(ref) else ref}"
+                exception = allow_flag(f"network:{'NAME' if is_id(ref) else ref}")
                 yield self.refusal(f"the network {ref}, which is not the team's", exception)
             elif reference.address:
                 yield self.refusal(f"a fixed address in the shared network {ref}")
 
-    def _mount(self, spec: ServiceSpec, mount: Mount) -> Iterator[str]:
+    def _mount(self, spec: ServiceSpec, mount: Mount) -> Iterator[Refusal]:
         bind = mount.bind or BindOptions()
         volume = mount.volume or VolumeOptions()
         yield from self.of_values("propagation", [bind.propagation])
@@ -310,7 +332,7 @@ class Rules:
             if "_" not in prefix and "." not in prefix:
                 yield self.refusal(f"the volume {mount.source}: write {stack_of(spec.name)}_ before the template")
 
-    def _bind_source(self, mount: Mount, bind: BindOptions) -> Iterator[str]:
+    def _bind_source(self, mount: Mount, bind: BindOptions) -> Iterator[Refusal]:
         source = mount.source
         if "{{" in source:
             yield self.refusal(f"a template in the source of the bind mount at {mount.target}")

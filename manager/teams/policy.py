@@ -33,6 +33,7 @@ from manager.queries.finding import Code, Finding, Severity
 from manager.queries.releases import count_of, has_same_settings
 from manager.queries.sidecars import main_of, members_of
 from manager.queries.team_references import NamedObject, stored_images
+from manager.queries.team_refusal import Refusal
 from manager.queries.team_rules import Rules, broken_rules, why_no_registry_image
 from manager.queries.teams import team_of
 from manager.state.store import View
@@ -79,11 +80,11 @@ def findings_of(view: View, service: Service) -> Iterator[Finding]:
 
 def check_service(view: View, spec: ServiceSpec) -> None:
     """Refuse a new or changed spec that breaks a rule, unless it only scales the stored service down."""
-    if view.all(Team) and not _only_scales_down(view, spec):
+    if view.all(Team) and not only_scales_down(view, spec):
         _refuse(f"service {spec.name}", broken_rules(view, spec))
 
 
-def _only_scales_down(view: View, spec: ServiceSpec) -> bool:
+def only_scales_down(view: View, spec: ServiceSpec) -> bool:
     current = view.service_by_name(spec.name)
     if current is None or spec.mode.is_job:
         return False
@@ -127,7 +128,7 @@ def check_stack(view: View, stack: str, specs: Sequence[ServiceSpec], others: It
         check_service(view, spec)
 
 
-def _rules_of_names(view: View, stack: str, names: Iterable[str]) -> Iterator[str]:
+def _rules_of_names(view: View, stack: str, names: Iterable[str]) -> Iterator[Refusal | str]:
     """Yield why the stack cannot have objects with these names."""
     team = team_of(view, stack)
     if team is None:
@@ -154,7 +155,7 @@ def check_object(view: View, spec: Named) -> None:
         _refuse(subject, [reason])
 
 
-def rules_of_object(rules: Rules, spec: Named) -> Iterator[str]:
+def rules_of_object(rules: Rules, spec: Named) -> Iterator[Refusal]:
     yield from rules.of_object(_noun(spec), spec.name, spec.labels)
     yield from rules.of_fields(spec)
     if isinstance(spec, NetworkSpec):
@@ -197,7 +198,7 @@ def _volume_name(view: View, name_or_id: str) -> str:
     return volume.spec.name if volume else name_or_id
 
 
-def _rules_of_command(rules: Rules, command: VolumeCommand, volume_name: str) -> Iterator[str]:
+def _rules_of_command(rules: Rules, command: VolumeCommand, volume_name: str) -> Iterator[Refusal]:
     yield from rules.of_fields(command)
     yield from rules.of_object("volume", volume_name, command.labels)
     yield from rules.of_volume(command.labels)
@@ -206,7 +207,7 @@ def _rules_of_command(rules: Rules, command: VolumeCommand, volume_name: str) ->
         yield from rules.of_node(command.node)
 
 
-def _rules_of_stored_volume(rules: Rules, command: VolumeCommand, volume: Volume) -> Iterator[str]:
+def _rules_of_stored_volume(rules: Rules, command: VolumeCommand, volume: Volume) -> Iterator[Refusal]:
     """Yield the broken rules of the settings that the command takes from the volume."""
     if command.action is VolumeAction.BACKUP:
         yield from rules.of_volume(volume.labels)
@@ -237,7 +238,7 @@ def _noun(spec: Named) -> str:
     return type(spec).__name__.removesuffix("Spec").lower()
 
 
-def _refuse(subject: str, reasons: Iterable[str]) -> None:
+def _refuse(subject: str, reasons: Iterable[Refusal | str]) -> None:
     """Raise PermissionDenied with the first reason, if there is one."""
     for reason in reasons:
         raise PermissionDenied(f"{subject}: {reason}")

@@ -1,9 +1,10 @@
 """Counts what a team's specs ask for, and refuses a change that raises it above the quota."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import astuple, dataclass, replace
+from typing import NamedTuple
 
 from core.errors import PermissionDenied
 from core.model import (
@@ -13,6 +14,7 @@ from core.model import (
     Quota,
     Release,
     ResourceRequirements,
+    RunOptions,
     Secret,
     Service,
     ServiceMode,
@@ -33,6 +35,8 @@ from manager.state.store import View
 
 _NEAR = 0.9
 """A team that has used this share of a quota gets a warning."""
+_DEFAULT_CPU_PERIOD = 100_000
+"""In microseconds."""
 
 _SpecsByService = Mapping[str, Sequence[ServiceSpec]]
 """The specs that each service has or may get, by its name in lower case."""
@@ -63,13 +67,22 @@ class _Usage:
         )
 
 
-def usage_of(view: View, team: Team) -> Quota:
-    """Return what counts against the team's quota.
+class Excess(NamedTuple):
+    """A resource that a change raises above the quota."""
+
+    reason: str
+    flag: str
+    """The flag of `team update` with which the change fits."""
+    hint: str
+
+
+def usage_of(view: View, team: Team, planned: Iterable[ServiceSpec] = ()) -> Quota:
+    """Return what counts against the team's quota, also during a release of the `planned` specs.
 
     A release can stop at any step. So while it is active, each service counts with the largest of its specs.
     """
     specs_by_service: dict[str, list[ServiceSpec]] = defaultdict(list)
-    for spec in _possible_specs(view, team.spec):
+    for spec in (*_possible_specs(view, team.spec), *planned):
         specs_by_service[spec.name.lower()].append(spec)
     total = _Usage()
     for versions in specs_by_service.values():
@@ -92,18 +105,28 @@ def within_quota(view: View, name: str) -> Iterator[None]:
     if team is None or not _has_quota(team):
         yield
         return
-    before = _by_resource(usage_of(view, team))
+    before = usage_of(view, team)
     yield
-    after = _by_resource(usage_of(view, team))
-    for resource, most in _by_resource(team.spec.quota).items():
-        old = before[resource]
-        new = after[resource]
+    if found := list(excesses(team.spec, before, usage_of(view, team))):
+        reasons = ". It also ".join(excess.reason for excess in found)
+        flags = " ".join(excess.flag for excess in found)
+        hints = "".join(excess.hint for excess in found)
+        raise PermissionDenied(
+            f"{name} {reasons}. Use less, or ask an admin for `pyswarm team update {team.spec.name} {flags}`{hints}"
+        )
+
+
+def excesses(team: TeamSpec, before: Quota, after: Quota) -> Iterator[Excess]:
+    """Yield the resources whose usage rises above the quota."""
+    for resource, most in _by_resource(team.quota).items():
+        old = _by_resource(before)[resource]
+        new = _by_resource(after)[resource]
         if most and new > most and new > old:
-            raise PermissionDenied(
-                f"{name} exceeds the quota of team {team.spec.name} for {resource.noun}: the team has "
-                f"{resource.show(old)} of {resource.show(most)}, and would have {resource.show(new)}. Use less, or ask "
-                f"an admin for `pyswarm team update {team.spec.name} --max-{resource.flag} ...`{resource.hint}"
+            reason = (
+                f"exceeds the quota of team {team.name} for {resource.noun}: the team has "
+                f"{resource.show(old)} of {resource.show(most)}, and would have {resource.show(new)}"
             )
+            yield Excess(reason, f"--max-{resource.flag} {resource.as_argument(new)}", resource.hint)
 
 
 def of_teams(view: View) -> Iterator[Finding]:
@@ -178,9 +201,15 @@ def _usage_of_spec(view: View, team: TeamSpec, spec: ServiceSpec, specs: _SpecsB
     reserved = resources.reservations or limits
     return _Usage(
         tasks=tasks,
-        nano_cpus=tasks * max(limits.nano_cpus, reserved.nano_cpus),
+        nano_cpus=tasks * max(limits.nano_cpus, reserved.nano_cpus, _cpu_quota_of(spec.task)),
         memory_bytes=tasks * max(limits.memory_bytes, reserved.memory_bytes),
     )
+
+
+def _cpu_quota_of(spec: TaskSpec) -> int:
+    """Return the limit that the option `cpu_quota` sets, in billionths of a CPU."""
+    options = spec.container.run_options or RunOptions()
+    return options.cpu_quota * 10**9 // (options.cpu_period or _DEFAULT_CPU_PERIOD)
 
 
 def _most_tasks(view: View, team: TeamSpec, spec: ServiceSpec) -> int:

@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple, cast
 import click
 
 from core.levels import LEVEL_0_4
-from core.settings.teams import RESOURCES
+from core.settings.teams import RESOURCES, ROOT_EXCEPTIONS
 from core.units import format_size
 from pyswarm.cli.output.printing import Listing, inspect_each, print_listing, print_text, print_warnings, remove_each
 from pyswarm.cli.output.template import Row
@@ -16,7 +16,7 @@ from pyswarm.cli.parsing import options
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.client.connection import ApiPath, Client, path_to
-from pyswarm.client.texts.teams import amount_of
+from pyswarm.client.texts.teams import amount_of, limits_text
 from pyswarm.common import api
 
 TEAMS = ApiPath[list[api.Team]]("/pyswarm/teams")
@@ -72,7 +72,6 @@ _DEFAULT_LIMITS = {"NanoCPUs": _Range(10**7, 10**9), "MemoryBytes": _Range(6 << 
 """The range of the default limit that comes with a quota."""
 _TASKS_PER_QUOTA = 16
 """Within that range, the quota suffices for this many tasks."""
-_GIVE_ROOT = ("bind:", "device:", "cap:", "label:pyswarm.", "label:io.pyswarm.", "label:*", "network:host")
 _LISTING = Listing(
     {"Name": "NAME", "Stacks": "STACKS", **{item.key: item.noun.upper() for item in RESOURCES}, "Volumes": "VOLUMES"},
     raw={"name": "Name", "stacks": "Stacks"},
@@ -187,8 +186,8 @@ def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]]
         if new:
             print_text(f"It takes over the {noun}s {', '.join(new)}.", err=True)
     if any(found["Spec"]["Limits"].values()):
-        print_text(f"New tasks without limits get: {_limits(found['Spec']['Limits'])}.", err=True)
-    risky = [item for item in spec["Allow"] if item.startswith(_GIVE_ROOT) and item not in allowed]
+        print_text(f"New tasks without limits get: {limits_text(found['Spec']['Limits'])}.", err=True)
+    risky = [item for item in spec["Allow"] if item.startswith(ROOT_EXCEPTIONS) and item not in allowed]
     print_warnings(f"with {item}, the team's deployers may become root on the nodes" for item in risky)
     print_warnings(found["Violations"])
 
@@ -198,19 +197,6 @@ def _details(client: Client, name: str) -> api.TeamDetails:
     usage = client.get(ApiPath[api.TeamUsage](f"{path_to(TEAMS, name)}/usage"))
     stored = client.get(ApiPath[api.Team](path_to(TEAMS, name)))
     return {**stored, **usage}
-
-
-def _limits(limits: api.TaskLimits) -> str:
-    texts = []
-    if limits["NanoCPUs"]:
-        texts.append(f"{limits['NanoCPUs'] / 1e9:g} CPUs")
-    if limits["MemoryBytes"]:
-        texts.append(f"{format_size(limits['MemoryBytes'])} of memory")
-    if limits["Pids"]:
-        texts.append(f"{limits['Pids']} processes")
-    if limits["LogBytes"]:
-        texts.append(f"{format_size(limits['LogBytes'])} of logs")
-    return ", ".join(texts) or "none"
 
 
 def _row(found: api.TeamDetails) -> Row:
@@ -245,7 +231,7 @@ def _pretty(found: api.TeamDetails) -> Iterator[str]:
     yield f"Name: {spec['Name']}"
     for flag in _LISTS:
         yield f"{flag.key}: {', '.join(spec[flag.key]) or 'none'}"
-    yield f"Default limits: {_limits(spec['Limits'])}"
+    yield f"Default limits: {limits_text(spec['Limits'])}"
     yield "Usage / quota:"
     for resource in RESOURCES:
         yield f" {resource.noun}: {row[resource.key]}"

@@ -16,6 +16,7 @@ from core.errors import (
 from pyswarm.client.formatting import with_own_commands
 from pyswarm.client.older_errors import kind_from, service_from
 
+BAD_REQUEST = 400
 UNAUTHORIZED = 401
 FORBIDDEN = 403
 NOT_FOUND = 404

@@ -35,7 +35,7 @@ PURE_MODULES = {
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network last_servers lookup mounts nodes paths"
     " pressure waits"
-    " releases clients data handover team_fields team_references team_rules teams",
+    " releases clients data handover team_fields team_references team_refusal team_rules teams",
     "manager/routing": "canary canary_checks canary_status claims fallbacks feed image ports router_commands"
     " router_keeper router_state servers settings switch traffic",
     "manager/routing/certificates": "findings",

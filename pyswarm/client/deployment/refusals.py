@@ -1,17 +1,110 @@
-"""Finds the line in the compose files for which a manager refuses a service.
+"""Finds the lines in the compose files for which a manager refuses a stack.
 
 Only managers know all rules, and they see specs, not files. So the keys are left out in turn, until the error changes.
 """
 
-from collections.abc import Callable, Iterator
+import json
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_5
 from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.names import object_name, service_name
+from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.errors import ApiError
+from pyswarm.client.connection import ApiPath, Client, Query, path_to
+from pyswarm.client.errors import BAD_REQUEST, ApiError, OperationFailed
+from pyswarm.client.failover import Effect
+from pyswarm.client.texts.teams import default_limit_notes
 from pyswarm.common import api
+
+
+def check_policy(
+    client: Client,
+    stack: Stack,
+    name: str,
+    services: Sequence[api.ServiceSpec],
+    networks: Sequence[api.NetworkSpec],
+    intent: str,
+) -> list[str]:
+    """Raise OperationFailed with all that the stack's team refuses. Otherwise, return notes on its default limits.
+
+    `intent` names a refusal in the audit trail. Invalid specs and older daemons are left to `refusals_with_lines`.
+    """
+    if client.feature_level() < LEVEL_0_5:
+        return []
+    policy = _Policy(client, stack, name)
+    review = policy.review({"Services": services, "Networks": networks}, {"intent": intent})
+    if review is None:
+        return []
+    if review["Refusals"]:
+        lines = [policy.with_line(refusal) for refusal in review["Refusals"]]
+        raise OperationFailed("\n".join([*lines, *_advice(review), *default_limit_notes(review)]))
+    return default_limit_notes(review)
+
+
+def _advice(review: api.PolicyReview) -> Iterator[str]:
+    refusals = review["Refusals"]
+    flags = [refusal["Flag"] for refusal in refusals if refusal["Flag"]]
+    if flags:
+        share = "this" if len(flags) == len(refusals) else f"{len(flags)} of these {len(refusals)}"
+        command = " ".join(["pyswarm team update", review["Team"], *dict.fromkeys(flags)])
+        yield f"Change the files, or ask an admin to allow {share} with `{command}`"
+    risky = dict.fromkeys(refusal["Flag"] for refusal in refusals if refusal["CanGiveRoot"])
+    if risky:
+        yield f"With {' or '.join(risky)}, the team's deployers may become root on the nodes."
+
+
+class _Policy:
+    """Asks a manager about the specs of the stack `name`."""
+
+    def __init__(self, client: Client, stack: Stack, name: str) -> None:
+        self._client = client
+        self._stack = stack
+        self._name = name
+        self._reviews: dict[str, api.PolicyReview | None] = {}
+        """By the service's spec as JSON. The searches for a service's refusals try mostly the same specs."""
+
+    def review(self, body: object, query: Query = None) -> api.PolicyReview | None:
+        """Return None if a spec is invalid."""
+        path = ApiPath[api.PolicyReview](f"{path_to('/pyswarm/stacks', self._name)}/policy")
+        try:
+            return self._client.post(path, body, query, effect=Effect.READ)
+        except ApiError as error:
+            if error.status != BAD_REQUEST:
+                raise
+            return None
+
+    def with_line(self, refusal: api.PolicyRefusal) -> str:
+        """Return the refusal's message, after its place in the files."""
+        subject = (refusal["Type"], refusal["Name"])
+        message = refusal["Message"]
+        for key, table in self._stack.services.items():
+            if subject == ("service", service_name(self._name, key)):
+                place, path = table.place, f"services.{key}"
+                is_refused = partial(self._is_refused, key, refusal)
+                if is_refused():  # otherwise, the deployment has added the cause
+                    place, path = _cause(table, place, path, is_refused)
+                return StackError(place, path, message).message
+        for key, table in self._stack.networks.items():
+            path = f"networks.{key}"
+            if subject == ("network", object_name(self._name, key, Section(table, path))):
+                return StackError(table.place, path, message).message
+        return message
+
+    def _is_refused(self, key: str, refusal: api.PolicyRefusal) -> bool:
+        try:
+            spec = service_body(self._stack, self._name, key)
+        except InvalidArgument:
+            return True  # the key that was left out is required, so it shows nothing
+        text = json.dumps(spec, sort_keys=True)
+        if text not in self._reviews:
+            self._reviews[text] = self.review({"Services": [spec]})
+        review = self._reviews[text]
+        return review is None or refusal in review["Refusals"]
 
 
 @contextmanager

@@ -35,6 +35,20 @@ class TeamDetails(Team, TeamUsage):
     pass
 
 
+class PolicyRefusal(TypedDict):
+    Type: str
+    Name: str
+    Message: str
+    Flag: str
+    CanGiveRoot: bool
+
+
+class PolicyReview(TypedDict):
+    Team: str
+    Refusals: list[PolicyRefusal]
+    DefaultLimits: dict[str, TaskLimits]
+
+
 class UserSpec(TypedDict):
     Name: str
     Labels: Labels

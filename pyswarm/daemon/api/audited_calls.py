@@ -17,6 +17,7 @@ _WITHOUT_CHANGE = re.compile(
     r"|PUT (blobs|builds/pieces)/[^/]+"
 )
 _WITH_DRY_RUN = re.compile(r"POST stacks/[^/]+/(releases|rollback)")
+_ONLY_DRY_RUN = re.compile(r"POST stacks/[^/]+/policy")
 _INTENTS = ("deploy", "remove", "rollback", "run")
 """The changes of a stack that a command begins with a dry run. If that is refused, no other request follows."""
 _ACTIONS = {
@@ -70,7 +71,7 @@ def call_of(method: str, path: str, is_dry_run: bool = False, intent: str = "") 
         if noun == "users" and rest.endswith("/tokens"):
             return Call(noun, rest.removesuffix("/tokens"), "revoke", is_recorded=True)
         return Call(noun, rest, "remove", is_recorded=True)
-    if is_dry_run and _WITH_DRY_RUN.fullmatch(line):
+    if _ONLY_DRY_RUN.fullmatch(line) or (is_dry_run and _WITH_DRY_RUN.fullmatch(line)):
         verb = intent if intent in _INTENTS else "dry-run"
         return Call(noun, rest.partition("/")[0], verb, is_recorded=False)
     is_recorded = not _WITHOUT_CHANGE.fullmatch(line)

@@ -135,6 +135,7 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/pyswarm/stacks/{stack}/cancel", releases.cancel),
     ("POST", "/pyswarm/stacks/{stack}/maintenance-on", maintenance.start),
     ("POST", "/pyswarm/stacks/{stack}/maintenance-off", maintenance.end),
+    ("POST", "/pyswarm/stacks/{stack}/policy", teams.review),
     ("GET", "/tasks", tasks.list_tasks),
     ("GET", "/tasks/{ref}", tasks.inspect),
     ("GET", "/pyswarm/tasks/{ref}/explain", explanations.explain_task),

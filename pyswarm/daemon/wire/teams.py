@@ -1,6 +1,7 @@
 """Teams. Docker's API does not have them."""
 
 from core.model import Quota, TaskLimits, Team, TeamSpec
+from manager.teams.review import Objection
 from pyswarm.common import api
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import show_meta, sorted_by_key
@@ -49,7 +50,6 @@ def _read_limits(fields: Fields) -> TaskLimits:
 
 def show_team(team: Team) -> api.Team:
     spec = team.spec
-    limits = spec.limits
     return {
         **show_meta(team.id, team.meta),
         "Spec": {
@@ -61,13 +61,27 @@ def show_team(team: Team) -> api.Team:
             "Constraints": list(spec.constraints),
             "Allow": list(spec.allow),
             "Quota": show_quota(spec.quota),
-            "Limits": {
-                "NanoCPUs": limits.nano_cpus,
-                "MemoryBytes": limits.memory_bytes,
-                "Pids": limits.pids,
-                "LogBytes": limits.log_bytes,
-            },
+            "Limits": show_limits(spec.limits),
         },
+    }
+
+
+def show_limits(limits: TaskLimits) -> api.TaskLimits:
+    return {
+        "NanoCPUs": limits.nano_cpus,
+        "MemoryBytes": limits.memory_bytes,
+        "Pids": limits.pids,
+        "LogBytes": limits.log_bytes,
+    }
+
+
+def show_objection(objection: Objection) -> api.PolicyRefusal:
+    return {
+        "Type": objection.subject.noun,
+        "Name": objection.subject.name,
+        "Message": objection.message,
+        "Flag": objection.flag,
+        "CanGiveRoot": objection.can_give_root,
     }
 
 

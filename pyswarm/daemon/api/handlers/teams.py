@@ -4,14 +4,20 @@ from aiohttp import web
 
 from core.model import Team
 from core.settings.teams import is_own
+from manager.queries.teams import team_of
 from manager.state.store import lookup
 from manager.teams.policy import violations
 from manager.teams.quota import usage_of
+from manager.teams.review import default_limits, objections
 from manager.teams.teams import objects_of
 from pyswarm.common import api
-from pyswarm.common.http import json_response
+from pyswarm.common.http import json_response, read_body
+from pyswarm.daemon.http.audit import record
 from pyswarm.daemon.http.request import control
-from pyswarm.daemon.wire.teams import show_quota
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.networks import read_network_spec
+from pyswarm.daemon.wire.service import read_service_spec
+from pyswarm.daemon.wire.teams import show_limits, show_objection, show_quota
 
 
 async def usage(request: web.Request) -> web.Response:
@@ -27,3 +33,25 @@ async def usage(request: web.Request) -> web.Response:
         Violations=[f"service {spec.name}: {text}" for spec in specs for text in violations(view, spec)],
     )
     return json_response(found)
+
+
+async def review(request: web.Request) -> web.Response:
+    """Compare the specs of a stack's `Services` and `Networks` with the settings of its `Team`, and change nothing.
+
+    The response has all `Refusals`, each with the `Flag` of `team update` that lifts it, and the services'
+    `DefaultLimits`. With the parameter `intent`, such as `deploy`, refusals get a line in the audit trail.
+    """
+    stack = request.match_info["stack"]
+    fields = Fields(await read_body(request))
+    view, _ = await control(request).read_state()
+    team = team_of(view, stack)
+    if team is None:
+        return json_response(api.PolicyReview(Team="", Refusals=[], DefaultLimits={}))
+    services = [read_service_spec(item) for item in fields.items("Services")]
+    networks = [read_network_spec(item) for item in fields.items("Networks")]
+    fields.refuse_others()
+    refusals = [show_objection(item) for item in objections(view, team, stack, services, networks)]
+    if refusals and "intent" in request.query:
+        record(request, 403)
+    limits = {name: show_limits(item) for name, item in default_limits(team.spec, services).items()}
+    return json_response(api.PolicyReview(Team=team.spec.name, Refusals=refusals, DefaultLimits=limits))

@@ -13,6 +13,8 @@ class NotifierSpec:
     url: str = field(default="", repr=False)
     """A URL of the library apprise, or for a heartbeat one of HTTP. It is a secret."""
     is_heartbeat: bool = False
+    team: str = ""
+    """If set, the receiver gets only the problems of this team."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -125,7 +125,7 @@ def _is_single_with_volume(view: View, service: Service) -> bool:
 
 
 def _missing_notifiers(view: View) -> Iterator[Finding]:
-    has_receiver = any(not notifier.spec.is_heartbeat for notifier in view.all(Notifier))
+    has_receiver = any(not (notifier.spec.is_heartbeat or notifier.spec.team) for notifier in view.all(Notifier))
     has_heartbeat = any(notifier.spec.is_heartbeat for notifier in view.all(Notifier))
     if not has_receiver:
         command = "pyswarm notify add NAME -"

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
 from core.errors import InvalidArgument, ResourceExhausted
-from core.model import Alert, Notification, Notifier, NotifierSpec
+from core.levels import LEVEL_0_5
+from core.model import Alert, Notification, Notifier, NotifierSpec, Team
 from core.settings.volumes import is_name
 from core.text import has_control_characters
 from core.words import pluralize
@@ -14,6 +15,7 @@ from manager.notifications import texts
 from manager.notifications.causes import Problem
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.state.store import Transaction, View
+from manager.state.store.level import level_of
 
 MOST_NOTIFIERS = 20
 MOST_ALERTS = 500
@@ -34,6 +36,12 @@ def check_new(view: View, spec: NotifierSpec) -> None:
         raise InvalidArgument(f"invalid URL: write it like ntfys://HOST/TOPIC, in at most {_LONGEST_URL} characters")
     if spec.is_heartbeat and not spec.url.lower().startswith(("http://", "https://")):
         raise InvalidArgument("the URL of a heartbeat must begin with https:// or http://")
+    if spec.team and level_of(view) < LEVEL_0_5:  # an older leader would send it the problems of all teams
+        raise InvalidArgument("a team's receiver needs version 0.5 on all managers: run `pyswarm node upgrade`")
+    if spec.team and spec.is_heartbeat:
+        raise InvalidArgument("a heartbeat is about the whole cluster: leave out --team")
+    if spec.team and all(team.spec.name != spec.team for team in view.all(Team)):
+        raise InvalidArgument("there is no team with this name: see `pyswarm team ls`")
     if len(view.all(Notifier)) >= MOST_NOTIFIERS:
         raise ResourceExhausted(f"the cluster has {MOST_NOTIFIERS} notifiers already: remove one")
 

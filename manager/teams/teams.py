@@ -10,6 +10,7 @@ from core.model import (
     Config,
     Image,
     Network,
+    Notifier,
     Role,
     Secret,
     Service,
@@ -66,13 +67,16 @@ def objects_of(view: View, team: TeamSpec) -> dict[str, list[str]]:
 
 
 def check_unused(view: View, team: Team) -> None:
-    """Raise FailedPrecondition while users have roles in the team. They would get those of a later team."""
+    """Raise FailedPrecondition while the team has users or receivers. A later team of its name would get them."""
     users = [user.spec.name for user in view.all(User) if _has_role_in(user, team)]
     if users:
         raise FailedPrecondition(
             f"these users still have roles in {team.spec.name}: {', '.join(sorted(users))}. Take the roles away with "
             "`pyswarm user update`, or remove the users"
         )
+    receivers = sorted(item.spec.name for item in view.all(Notifier) if item.spec.team == team.spec.name)
+    if receivers:
+        raise FailedPrecondition(f"{team.spec.name} still has receivers: run `pyswarm notify rm {' '.join(receivers)}`")
 
 
 def _volumes_on_nodes(view: View) -> Iterator[str]:

@@ -6,19 +6,25 @@ from contextlib import suppress
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
-from core.model import Service
+from core.model import Service, Team
 from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.settings.autoscale import LABEL
 from core.settings.service import settings_of
+from core.settings.teams import Access
 from manager.control import ControlApi
 from manager.control.api import Filters
+from manager.control.for_teams import TeamControl
 from manager.diagnosis import Code, Finding, RouteCheck, ServiceStatus
 from manager.diagnosis.cluster import completed, of_managers
-from manager.state.store import View
+from manager.queries.finding import SubjectKind
+from manager.state.store import Store, View
+from manager.teams.rights import Rights
+from manager.teams.visible import Views
 
 _SERVICES_PER_STEP = 100
 _OF_NODES = (Code.HOST, Code.DAEMON)
+_OF_ADMINS = (SubjectKind.CLUSTER, SubjectKind.NODE)
 
 
 async def findings_of(
@@ -38,6 +44,18 @@ async def findings_of(
     # In the whole list, the nodes have these findings themselves.
     own = await _of_services(cluster, statuses, whole)
     return found, [item for item in own if services or item.code not in _OF_NODES]
+
+
+async def findings_of_team(cluster: ControlApi, store: Store, name: str) -> list[Finding]:
+    """Return the findings that a viewer of the team gets, without those about nodes and the cluster."""
+    team = store.named(Team, name)
+    if team is None:
+        return []
+    rights = Rights(teams=((team.spec, Access.VIEWER),))
+    viewer = TeamControl(cluster, store, Views(), "", rights, Access.VIEWER, on_change=lambda _: None)
+    of_objects, of_services = await findings_of(viewer, {}, store)
+    own = [item for item in of_objects if item.subject and item.subject.kind not in _OF_ADMINS]
+    return [*own, *of_services]
 
 
 async def routing_of(control: ControlApi, services: Iterable[Service]) -> RoutingStatus:

@@ -5,7 +5,7 @@ import time
 
 import click
 
-from core.levels import LEVEL_0_4
+from core.levels import LEVEL_0_4, LEVEL_0_5
 from pyswarm.cli.output.printing import Listing, print_listing, print_text, remove_each
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command, for_each
@@ -52,14 +52,19 @@ _names_argument = click.argument(
 @click.argument("name")
 @click.argument("url")
 @click.option("--heartbeat", is_flag=True, help="Request this https:// URL every 30 s, instead of sending messages.")
+@click.option("--team", metavar="TEAM", help="Send only the problems of this team's stacks and quota.")
 @click.pass_obj
-def add(client: Client, name: str, url: str, heartbeat: bool) -> None:
+def add(client: Client, name: str, url: str, heartbeat: bool, team: str | None) -> None:
     client.require_level(LEVEL_0_4, "messages")
+    if team == "":
+        raise click.UsageError("--team needs a team's name")
+    if team:
+        client.require_level(LEVEL_0_5, "--team")
     if url == "-" and sys.stdin.isatty():
         url = click.prompt("URL", hide_input=True, err=True)
     elif url == "-":
         url = read_line(sys.stdin.buffer, "the URL")
-    client.post(f"{NOTIFIERS}/create", {"Name": name, "URL": url.strip(), "Heartbeat": heartbeat})
+    client.post(f"{NOTIFIERS}/create", {"Name": name, "URL": url.strip(), "Heartbeat": heartbeat, "Team": team})
     print_text(name)
     print_text(f"To try it, run `pyswarm notify test {name}`.", err=True)
 
@@ -80,7 +85,10 @@ def _row(notifier: api.Notifier) -> Row:
     if notifier["Spec"]["Heartbeat"]:
         return Row(Name=name, Kind="heartbeat", Problems="-", Queued="-", Status=status)
     problems = len(notifier["Problems"])
-    return Row(Name=name, Kind=notifier["Scheme"], Problems=problems, Queued=notifier["Queued"], Status=status)
+    kind = notifier["Scheme"]
+    if team := notifier["Spec"].get("Team"):
+        kind += f" (team {team})"
+    return Row(Name=name, Kind=kind, Problems=problems, Queued=notifier["Queued"], Status=status)
 
 
 def _status(notifier: api.Notifier) -> str:

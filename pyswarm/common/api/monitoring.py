@@ -79,7 +79,7 @@ class ServiceStatus(TypedDict, total=False):
     Slots: list[Slot]
 
 
-NotifierSpec = TypedDict("NotifierSpec", {"Name": str, "Labels": Labels, "Heartbeat": bool})
+NotifierSpec = TypedDict("NotifierSpec", {"Name": str, "Labels": Labels, "Heartbeat": bool, "Team": NotRequired[str]})
 
 
 class Notifier(Meta):

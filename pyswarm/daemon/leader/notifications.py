@@ -15,9 +15,10 @@ from manager.notifications.causes import problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import drop_first, record_attempt, with_losses, with_news
 from manager.notifications.retries import Outcome, Retries
+from manager.queries.finding import Finding
 from manager.server.manager import Manager
 from manager.state.store import Transaction, View
-from pyswarm.daemon.findings import findings_of
+from pyswarm.daemon.findings import findings_of, findings_of_team
 from pyswarm.daemon.leader import WITHOUT_QUORUM, delivery
 
 CHECK_SECONDS = 10.0
@@ -43,16 +44,16 @@ class Notifications:
     def __init__(self, manager: Manager) -> None:
         self._manager = manager
         self._store = manager.store
+        self._dampings: dict[str, Damping] = {}
+        """By the name of a team that has receivers. The empty name stands for the whole cluster."""
 
     async def run(self) -> None:
-        damping = Damping(time.time_ns())
         senders: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
                 begin = time.thread_time()
-                if any(not notifier.spec.is_heartbeat for notifier in self._store.all(Notifier)):
-                    with suppress(*WITHOUT_QUORUM):
-                        await self._check(damping)
+                with suppress(*WITHOUT_QUORUM):
+                    await self.check()
                 senders = {key: task for key, task in senders.items() if not task.done()}
                 for notifier in self._store.all(Notifier):
                     if notifier.id not in senders and _has_work(notifier):
@@ -61,10 +62,22 @@ class Notifications:
                 pause = min(_PAUSE_FACTOR * cpu_seconds, _LONGEST_PAUSE)
                 await asyncio.sleep(max(CHECK_SECONDS, pause))
 
-    async def _check(self, damping: Damping) -> None:
+    async def check(self) -> None:
+        """Queue the messages that are due."""
+        teams = {notifier.spec.team for notifier in self._store.all(Notifier) if not notifier.spec.is_heartbeat}
+        self._dampings = {team: self._dampings.get(team) or Damping(time.time_ns()) for team in sorted(teams)}
+        for team, damping in self._dampings.items():
+            await self._check_for(team, damping)
+
+    async def _findings_for(self, team: str) -> list[Finding]:
+        if team:
+            return await findings_of_team(self._manager.control, self._store, team)
         of_objects, of_services = await findings_of(self._manager.control, {})
+        return [*of_objects, *of_services]
+
+    async def _check_for(self, team: str, damping: Damping) -> None:
+        findings = merged(await self._findings_for(team))
         now = time.time_ns()
-        findings = merged([*of_objects, *of_services])
         problems = problems_in(self._store, findings, now)
         due = damping.observe(problems, now)
 
@@ -76,7 +89,7 @@ class Notifications:
                     tx.update(changed)
 
         for notifier in self._store.all(Notifier):
-            if not notifier.spec.is_heartbeat and (due or notifier.alerts):
+            if notifier.spec.team == team and not notifier.spec.is_heartbeat and (due or notifier.alerts):
                 await self._manager.replicator.update(partial(enqueue, notifier.id))
 
     async def _serve(self, notifier_id: str) -> None:

@@ -14,6 +14,7 @@ def read_notifier_spec(body: object) -> NotifierSpec:
         labels=fields.labels("Labels"),
         url=fields.text("URL"),
         is_heartbeat=fields.flag("Heartbeat"),
+        team=fields.text("Team"),
     )
     fields.refuse_others()
     return spec
@@ -24,7 +25,12 @@ def show_notifier(notifier: Notifier) -> api.Notifier:
     spec = notifier.spec
     return {
         **show_meta(notifier.id, notifier.meta),
-        "Spec": {"Name": spec.name, "Labels": sorted_by_key(spec.labels), "Heartbeat": spec.is_heartbeat},
+        "Spec": {
+            "Name": spec.name,
+            "Labels": sorted_by_key(spec.labels),
+            "Heartbeat": spec.is_heartbeat,
+            **omit_zero(Team=spec.team),
+        },
         "Scheme": spec.url,
         "Problems": [alert.title for alert in notifier.alerts],
         "Queued": len(notifier.queue),

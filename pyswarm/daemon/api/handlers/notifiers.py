@@ -20,7 +20,7 @@ _TEST = Notification("Test of pyswarm", "This receiver gets the cluster's messag
 async def create(request: web.Request) -> web.Response:
     """Create a notifier with a `Name` and a `URL`, and return its `ID`. With `Heartbeat`, it gets no messages.
 
-    No call returns the URL.
+    With `Team`, it gets only that team's problems. No call returns the URL.
     """
     cluster, spec = control(request), read_notifier_spec(await read_body(request))
     check_new((await cluster.read_state()).view, spec)

@@ -1,0 +1,47 @@
+"""A team's receiver gets only that team's problems."""
+
+from core.levels import LEVEL_0_4
+from core.model import NodeState, NodeStatus, Notifier
+from manager.notifications import damping
+from pyswarm.daemon.leader.notifications import Notifications
+from tests.support.servers.receivers import web_hook
+
+
+async def test_receiver_of_a_team_gets_no_other_problems(gateway, cluster, pyswarm, monkeypatch) -> None:
+    for name in ("URGENT_DELAY", "OTHER_DELAY"):
+        monkeypatch.setattr(damping, name, 0)
+    for stack in ("shop", "blog"):
+        await pyswarm("team", "update", stack, "--max-tasks=1", "--allow=network:bridge")
+        await pyswarm(
+            "service",
+            "create",
+            "-d",
+            "--no-resolve-image",
+            f"--name={stack}_web",
+            "--constraint=node.labels.a==b",
+            "busybox",
+        )
+    lost = await cluster.add_node("w1")
+    await cluster.write(lambda tx: tx.change(tx.node(lost.id), status=NodeStatus(NodeState.DOWN)))
+    with web_hook() as receiver:
+        await pyswarm("notify", "add", "--team=shop", "chat", receiver.url)
+        assert "nobody gets a message" in (await pyswarm.run("status")).stdout
+        await pyswarm("notify", "add", "admins", receiver.url)
+
+    await Notifications(cluster).check()
+    of_team = cluster.store.named(Notifier, "chat")
+    own = {"service shop_web", "team shop (quota)"}
+    assert {alert.title for alert in of_team.alerts} == own
+    assert "blog" not in repr(of_team.queue)
+    of_admins = cluster.store.named(Notifier, "admins")
+    assert {alert.title for alert in of_admins.alerts} > own | {"service blog_web", "node w1"}
+    assert "(team shop)" in (await pyswarm("notify", "ls")).stdout
+    assert "pyswarm notify rm chat" in (await pyswarm.run("team", "rm", "shop")).stderr
+
+
+async def test_receiver_needs_a_team_that_all_managers_can_store(gateway, cluster, pyswarm) -> None:
+    with web_hook() as receiver:
+        add = ("notify", "add", "chat", receiver.url)
+        assert "there is no team" in (await pyswarm.run(*add, "--team=shops")).stderr
+        await cluster.write(lambda tx: tx.change(cluster.cluster, level=LEVEL_0_4))
+        assert "version 0.5 on all managers" in (await pyswarm.run(*add, "--team=shop")).stderr

@@ -13,12 +13,23 @@ from typing import NamedTuple
 from core.docker.tar_trees import CONTENT, pack, reason_of, root_name, unpack
 from core.errors import InvalidArgument
 from pyswarm.client.connection import Client, path_to
+from pyswarm.client.container_command import CommandFailed, output_of
 from pyswarm.client.errors import OperationFailed
 from pyswarm.common import api
 
 _GO_FOLDER = 1 << 31
 """The bit of a folder in Go's file modes."""
 _ROOT = (0, 0)
+_CANNOT_RUN = (126, 127)
+"""The exit codes for a missing program."""
+_DESCRIBE = """
+if [ -L "$1" ]; then echo link; readlink -f "$1" || readlink "$1"
+elif [ -d "$1" ]; then echo folder
+elif [ -e "$1" ]; then echo file
+fi
+"""
+_PACK = 'cd -P "$1" && exec tar -cf - -- "$2"'
+_UNPACK = 'cd -P "$1" && exec tar -xf -'
 
 
 class Remote(NamedTuple):
@@ -50,6 +61,56 @@ class Remote(NamedTuple):
         """Unpack a tar archive into this folder."""
         query = {"path": self.path, "noOverwriteDirNonDir": True}
         self.client.put(self._call, archive, {"Content-Type": "application/x-tar"}, query)
+
+    def check_replacement(self, is_folder: bool) -> None:
+        """Refuse to replace a file at this path with a folder, or the reverse. Here, the engine does it in `write`."""
+
+
+class RemoteWithTar(Remote):
+    """Uses the container's own `sh` and `tar`, and so needs only the right to `exec`.
+
+    Teams may not use the engine's calls for archives, because root on the node would work with their files and links.
+    """
+
+    def describe(self) -> api.PathStat | None:
+        kind, _, target = b"".join(self._run(_DESCRIBE, self.path)).partition(b"\n")
+        if not kind:
+            return None
+        return {"mode": _GO_FOLDER if kind == b"folder" else 0, "linkTarget": os.fsdecode(target.removesuffix(b"\n"))}
+
+    def read(self) -> Iterator[bytes]:
+        if self.describe() is None:
+            raise OperationFailed(f"cannot copy: {self.path} does not exist in the container, or cannot be read")
+        if root_name(self.path) == CONTENT:
+            return self._run(_PACK, self.path, CONTENT)
+        source: Remote = self._replace(path=self.path.rstrip("/"))
+        if self.path.endswith("/"):
+            source = source.followed()
+        return self._run(_PACK, posixpath.dirname(source.path), root_name(source.path))
+
+    def write(self, archive: Iterable[bytes]) -> None:
+        for _ in self._run(_UNPACK, self.path, data=archive):
+            pass
+
+    def check_replacement(self, is_folder: bool) -> None:
+        found = self.describe()
+        if found is not None and bool(found["mode"] & _GO_FOLDER) != is_folder:
+            kind = "folder" if is_folder else "file"
+            raise InvalidArgument(f"cannot replace {self.path} with a {kind}: remove it, or choose another name")
+
+    def _run(self, script: str, path: str, name: str = "", data: Iterable[bytes] = ()) -> Iterator[bytes]:
+        options = {
+            "Cmd": ["sh", "-c", script, "sh", posixpath.join("/", path), name],
+            "User": "0",
+            "Env": ["TAR_OPTIONS=--no-unquote"],  # GNU tar would interpret the backslashes in a name
+        }
+        try:
+            yield from output_of(self.client, self.container, options, data)
+        except CommandFailed as error:
+            reason = error.message
+            if error.exit_code in _CANNOT_RUN:
+                reason = "a deployer needs `sh`, `tar` and `readlink` in the image: add them, or ask an admin"
+            raise OperationFailed(f"cannot copy: {reason}") from None
 
 
 def download(source: Remote, destination: str, follows_link: bool, keeps_owners: bool) -> None:
@@ -83,10 +144,12 @@ def upload(source: str, destination: Remote, follows_link: bool, keeps_owners: b
             raise InvalidArgument(
                 f"{source} is neither a file nor a folder: for a tar archive at standard input, write -"
             )
+    is_folder = os.path.isdir(path) and not os.path.islink(path)
     if not (target.describe() or {"mode": 0})["mode"] & _GO_FOLDER:
-        _check_not_folder(destination.path, os.path.isdir(path) and not os.path.islink(path))
+        _check_not_folder(destination.path, is_folder)
         above, name = posixpath.split(target.path.rstrip("/"))
         target = target._replace(path=above or "/")
+    target._replace(path=posixpath.join(target.path, name)).check_replacement(is_folder)
 
     def chunks() -> Iterator[bytes]:
         with _errors(), _opened(os.path.dirname(path) or ".") as folder:

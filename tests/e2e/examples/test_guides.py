@@ -66,7 +66,10 @@ class LabReader(Reader):
         self._laptop.trust(host.address, host.address, (server.folder / "key.pub").read_text())
 
     def events(self) -> dict[str, Events]:
-        """Return what happens before a section: the reader changes the code, or something breaks."""
+        """Return what happens before a section: the reader changes the code, or something breaks.
+
+        An event may also check a claim, or stand in for a schedule. A step that a reader needs belongs in the guide.
+        """
         version, w1 = (self.shop / "version").write_text, self._cluster.host("w1")
         return {
             "deploy": {
@@ -82,9 +85,6 @@ class LabReader(Reader):
             "recovery": {
                 "Undo a mistake in the data": partial(self.do, "pyswarm exec shop_web ./sql 'delete from orders'"),
                 "The database's server is lost": self._lose_database,
-            },
-            "teams": {
-                "Let the pipeline deploy": partial(self.do, f"pyswarm context use {self._cluster.host('m1').address}")
             },
             "troubleshooting": {"A service keeps restarting": self._deploy_faults},
             "failover": {
@@ -143,7 +143,6 @@ class LabReader(Reader):
             self._cluster.host(name).run("sh", "-c", "docker volume rm $(docker volume ls -q)")
 
     def _deploy_faults(self) -> None:
-        self.do("pyswarm user rm ci && pyswarm team rm shop")  # the team's policy would refuse them
         self.do(f"echo '{FAULTS}' | pyswarm stack deploy -d -c - shop")
 
     def _lose_database(self) -> None:

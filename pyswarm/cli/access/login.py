@@ -9,16 +9,22 @@ from contextlib import suppress
 import click
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unauthenticated
+from core.levels import LEVEL_0_5
 from pyswarm.cli.context import select_context
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.host import context_name
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.contexts import Contexts
 from pyswarm.client.formatting import local_time
 from pyswarm.client.inputs.files import read_all
 from pyswarm.client.time_limit import PROBE_INTERVAL
 from pyswarm.common import api
+from pyswarm.common.builds.engine_choice import for_cluster
+
+_TOKENS = ApiPath[list[api.Token]]("/pyswarm/me/tokens")
+_LISTING = Listing({name: name.upper() for name in ("ID", "Kind", "Device", "Created", "Expires")}, raw={})
 
 
 @command(
@@ -54,16 +60,45 @@ def _described(user: api.Login) -> str:
 
 
 @command("whoami", "Show the user and the roles with which commands use the cluster.")
+@click.option("--tokens", is_flag=True, help="List your tokens instead. `pyswarm logout --id` revokes one.")
 @click.pass_obj
-def whoami(client: Client) -> None:
+def whoami(client: Client, tokens: bool) -> None:
+    if tokens:
+        current_id = _gateway_login(client)["TokenID"]
+        print_listing(_LISTING, [_row(token, current_id) for token in client.get(_TOKENS)], "", quiet=False)
+        return
     client.get("/version")  # fails if no daemon answers
     user = client.gateway
     print_text(_described(user) if user else f"admin, as everyone who can use {client.host}")
 
 
+def _gateway_login(client: Client) -> api.Login:
+    if client.gateway is None:
+        raise FailedPrecondition("only users of a gateway have tokens: see `pyswarm user inspect` and `user revoke`")
+    client.require_level(LEVEL_0_5, "the list of your own tokens")
+    return client.gateway
+
+
+def _row(token: api.Token, current_id: str) -> Row:
+    kind = "invitation" if token["Invitation"] else "token"
+    return Row(
+        ID=token["ID"],
+        Kind="this login" if token["ID"] == current_id else kind,
+        Device=token["Device"],
+        Created=local_time(token["CreatedAt"]),
+        Expires=local_time(token["ExpiresAt"]),
+    )
+
+
 @command("logout", "Revoke this machine's token, and remove its context.")
+@click.option("--id", "token_id", metavar="ID", help="Only revoke this token from `pyswarm whoami --tokens`.")
 @click.pass_context
-def logout(ctx: click.Context) -> None:
+def logout(ctx: click.Context, token_id: str | None) -> None:
+    if token_id is not None:
+        _gateway_login(ctx.obj)
+        ctx.obj.delete(path_to(_TOKENS, token_id))
+        print_text(token_id)
+        return
     contexts = Contexts()
     name = context_name(ctx)
     if not name or not contexts.get(name).has_gateway:
@@ -87,9 +122,7 @@ def logout(ctx: click.Context) -> None:
 @click.argument("words", metavar="[-- COMMAND [ARG...]]", nargs=-1)
 @click.pass_obj
 def connect(client: Client, words: tuple[str, ...]) -> int:
-    hidden = ("DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH")
-    environment = {key: value for key, value in os.environ.items() if key not in hidden}
-    environment["DOCKER_HOST"] = f"unix://{client.socket_path}"
+    environment = for_cluster(os.environ, f"unix://{client.socket_path}", may_build=client.is_admin)
     words = words or (os.environ.get("SHELL", "/bin/sh"),)
     try:
         process = subprocess.Popen(words, env=environment)

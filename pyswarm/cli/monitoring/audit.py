@@ -18,7 +18,11 @@ _COLUMNS = ("Time", "User", "TokenID", "Address", "Action", "Object", "Result", 
 _LISTING = Listing({name: name.upper() for name in _COLUMNS}, raw={})
 
 
-@command("audit", "Show logins, changes and refusals. Managers record them while a gateway, a team or a user exists.")
+@command(
+    "audit",
+    "Show logins, changes and refusals. Managers record them while a gateway, a team or a user exists. "
+    "A deployer sees their own, and with --stack everybody's.",
+)
 @click.option("--since", default="", help="Only after a time: 2013-01-02T13:23:37Z, or 42m for 42 minutes ago.")
 @click.option("--until", default="", help="Only before this time.")
 @click.option("--user", default="", metavar="NAME", help="Only the requests of this user.")
@@ -37,6 +41,8 @@ def audit(client: Client, since: str, until: str, user: str, stack: str, name: s
         for row, entry in zip(rows, trail["Entries"], strict=True):
             row.update(Time=f"{entry['Time'][:19]}Z", User=entry["User"] or "-", Fields=",".join(entry["Fields"]))
     print_listing(_LISTING, rows, template, quiet=False)
-    if trail["More"]:
+    if trail["More"] and not rows:
+        print_text("There may be older lines: to see them, raise --tail.", err=True)
+    elif trail["More"]:
         print_text(f"There are older lines: to see them, add `--until {trail['Entries'][0]['Time']}`.", err=True)
     fail_if([f"the lines of the manager {node} are missing: {reason}" for node, reason in trail["Unreachable"].items()])

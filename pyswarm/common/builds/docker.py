@@ -18,6 +18,7 @@ from core.docker.image_archive import BlobFolder, SavedImage, read_archive
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.units import format_size
 from pyswarm.common import api
+from pyswarm.common.builds.engine_choice import for_builds
 from pyswarm.common.builds.push_endpoint import PushEndpoint, StoredSize, push_endpoint
 from pyswarm.common.builds.recipe import Recipe, Sources, build_arguments
 from pyswarm.common.builds.ticker import ticking
@@ -39,7 +40,7 @@ class Docker:
     """The `docker` command, and the engine that `environment` selects. Errors are FailedPrecondition."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
-        self._environment = dict(environment)
+        self._environment = for_builds(environment)
         found = (shutil.which("docker", path=folder) for folder in os.get_exec_path(environment))
         # OrbStack's and the snap's `docker` are links to programs that act on the name by which they are called.
         self._programs = list({os.path.realpath(path): path for path in found if path and os.path.isabs(path)}.values())

@@ -16,6 +16,7 @@ from pyswarm.daemon.access import logins
 from pyswarm.daemon.access.logins import SESSIONS, Sessions
 from pyswarm.daemon.access.oidc import OIDC_ROUTES
 from pyswarm.daemon.access.roles import ROLE_OF_HANDLER, TEAM_ROUTES
+from pyswarm.daemon.access.team_audit import WHOLE_NODE
 from pyswarm.daemon.access.team_handlers import TEAM_CONTROL, WHOLE_ENGINE, call_command, call_container
 from pyswarm.daemon.access.team_images import Uploads
 from pyswarm.daemon.access.team_node import TeamNode
@@ -41,15 +42,17 @@ OWN_ROUTES: tuple[Route, ...] = (
     ("GET", "/pyswarm/me", logins.show_own),
     ("DELETE", "/pyswarm/me", logins.log_out),
     ("POST", "/pyswarm/me/invitations", logins.invite_self),
+    ("GET", "/pyswarm/me/tokens", logins.list_own_tokens),
+    ("DELETE", "/pyswarm/me/tokens/{id}", logins.revoke_own_token),
 )
 """For every user."""
 _ADVICE = {
     "/builds": "build on a node: use `--builder client`",
-    "/archive$": "copy files with `cp`: use `exec -i` with `tar` or `cat`",
+    "/(build|session|grpc)$": "build on a node: let `pyswarm stack deploy` build, or leave `pyswarm connect`",
+    "/archive$": "copy files through the engine: use `pyswarm cp` from version 0.5, or `exec -i` with `tar`",
     "/containers/": "use a node's own containers: see `pyswarm stack ps`, and start one with `pyswarm stack run`",
-    "(?<!/pyswarm)/volumes$": "list a node's own volumes: use `pyswarm volume ls`",
     "/images/json$": "list a node's own images: use `pyswarm image ls`",
-    "/pyswarm/(users|audit)": "manage users, and read the audit trail",
+    "/pyswarm/users": "manage users: for your own tokens, use `pyswarm whoami --tokens`",
 }
 """What a user tries to do, by a pattern for the path."""
 
@@ -61,6 +64,7 @@ def make_users_app(node: NodeApi) -> web.Application:
     app[COMMANDS] = Commands()
     app[SESSIONS] = Sessions(node)
     app[WHOLE_ENGINE] = engine
+    app[WHOLE_NODE] = node
     return app
 
 

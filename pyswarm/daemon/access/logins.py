@@ -9,7 +9,7 @@ from typing import NamedTuple
 from aiohttp import web
 
 from core.clock import SECOND
-from core.errors import PyswarmError, Unauthenticated
+from core.errors import NotFound, PyswarmError, Unauthenticated
 from core.model import Token, TokenChange, User
 from manager.queries.teams import gateway_of
 from manager.state.store import View
@@ -27,6 +27,7 @@ from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import show_time
+from pyswarm.daemon.wire.users import show_user
 
 CHECK_SECONDS = 0.5
 NO_LEADER_SECONDS = 5.0
@@ -189,9 +190,27 @@ async def invite_self(request: web.Request) -> web.Response:
 
 async def log_out(request: web.Request) -> web.Response:
     """Revoke the caller's token."""
-    caller = request[CALLER]
+    return await _revoke(request, request[CALLER].token)
+
+
+async def list_own_tokens(request: web.Request) -> web.Response:
+    """Return the caller's valid tokens and invitations, without their secrets."""
+    user = await control(request).get_object(User, request[CALLER].user_id)
+    return json_response(show_user(user)["Tokens"])
+
+
+async def revoke_own_token(request: web.Request) -> web.Response:
+    """Revoke one of the caller's tokens or invitations."""
+    user = await control(request).get_object(User, request[CALLER].user_id)
+    for token in user.tokens:
+        if token.digest[:ID_LENGTH] == request.match_info["id"]:
+            return await _revoke(request, token)
+    raise NotFound("you have no token with this id: see `pyswarm whoami --tokens`")
+
+
+async def _revoke(request: web.Request, token: Token) -> web.Response:
     request.app[SESSIONS].unbind(request)  # otherwise, the connection could close before the response
-    await control(request).change_tokens(TokenChange(caller.user_id, removed=(caller.token.digest,)))
+    await control(request).change_tokens(TokenChange(request[CALLER].user_id, removed=(token.digest,)))
     return done(204)
 
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from aiohttp.typedefs import Handler
 
 from core.settings.teams import Access
+from pyswarm.daemon.access import team_audit, team_lists
 from pyswarm.daemon.access import team_handlers as own
 from pyswarm.daemon.api.endpoints import ROUTES
 from pyswarm.daemon.api.start_endpoints import Route
@@ -64,6 +65,11 @@ _VIEWER = (
     "GET /pyswarm/port-forward/{ref}",
     "POST /pyswarm/certificates/root",
     "POST /pyswarm/hazards",
+    "GET /containers/json",
+    "GET /volumes",
+    "GET /volumes/{ref}",
+    "GET /images/{ref:.+}/json",
+    "GET /plugins/{ref:.+}/json",
 )
 _CONTAINER_CALLS = (
     "GET /containers/{ref}/json",
@@ -115,6 +121,7 @@ _DEPLOYER = (
     "POST /pyswarm/volumes/{ref}/backup",
     "POST /pyswarm/volumes/{ref}/restore",
     "POST /pyswarm/runs",
+    "GET /pyswarm/audit",
     "POST /pyswarm/networks/check",
     "POST /pyswarm/routes/check",
     "POST /pyswarm/blobs/missing",
@@ -143,6 +150,12 @@ _HANDLERS: Mapping[str, Handler] = {
     "DELETE /networks/{ref}": own.remove_network,
     "GET /pyswarm/router": own.inspect_router,
     "POST /pyswarm/certificates/root": own.keep_root,
+    "GET /containers/json": team_lists.list_containers,
+    "GET /volumes": team_lists.list_volumes,
+    "GET /volumes/{ref}": team_lists.inspect_volume,
+    "GET /images/{ref:.+}/json": team_lists.find_nothing,
+    "GET /plugins/{ref:.+}/json": team_lists.find_nothing,
+    "GET /pyswarm/audit": team_audit.show_trail,
 }
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 import secrets
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from aiohttp import web
@@ -113,6 +114,14 @@ def filters(request: web.Request) -> Filters:
     if not isinstance(given, dict):
         raise InvalidArgument("filters must be a JSON object")
     return {key: _filter_values(key, values) for key, values in given.items()}
+
+
+def supported_filters(request: web.Request, known: Collection[str], owner: str) -> Filters:
+    """Return the filters that have values. Raises InvalidArgument, which names `owner`, for one that is not `known`."""
+    given = filters(request)
+    if unknown := sorted(given.keys() - set(known)):
+        raise InvalidArgument(f"invalid filter '{unknown[0]}'; {owner} has: {', '.join(sorted(known))}")
+    return {key: values for key, values in given.items() if values}
 
 
 def moment(request: web.Request, name: str) -> int | None:

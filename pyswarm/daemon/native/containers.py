@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
 
 import psutil
@@ -13,9 +13,9 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import LogLine
 from core.programs import run_program
-from manager.control.filters import has_labels
 from pyswarm.common.http import JSON, as_json, json_response
 from pyswarm.daemon.api.handlers.logs import read_log_options, stream_log
+from pyswarm.daemon.http.container_list import CONTAINER_FILTERS, ListedContainer, select_containers
 from pyswarm.daemon.http.request import flag
 from pyswarm.daemon.native import descriptions
 from pyswarm.daemon.native.lookup import NODE, backend_of, container_of, known_filters, running_container
@@ -29,56 +29,18 @@ from worker.usage.reader import CounterReader, RunningContainer
 
 _STATS_SECONDS = 1.0
 _PS_SECONDS = 30.0
-_FILTERS: Mapping[str, Callable[[NativeContainer, Json, str], bool]] = {
-    "id": lambda container, _, value: container.id.startswith(value),
-    "name": lambda _, listed, value: _has_name(listed["Names"][0], value),
-    "status": lambda _, listed, value: listed["State"] == value,
-    "health": lambda container, _, value: descriptions.health_of(container) == value,
-    "is-task": lambda _, __, value: value == "true",
-    "volume": lambda _, listed, value: any(value in (m.get("Name"), m["Destination"]) for m in listed["Mounts"]),
-    "network": lambda _, listed, value: any(
-        value in (name, endpoint.get("NetworkID")) for name, endpoint in listed["NetworkSettings"]["Networks"].items()
-    ),
-}
 
 
 async def list_containers(request: web.Request) -> web.Response:
     """Return the containers that match the filters, the newest first."""
     backend = await backend_of(request)
-    wanted = dict(known_filters(request, (*_FILTERS, "label")))
-    labels = wanted.pop("label", ())
-    limit = _limit(request)
-    includes_ended = flag(request, "all") or limit is not None or "status" in wanted
+    wanted = known_filters(request, (*CONTAINER_FILTERS, "label"))
     networks = request.app[NODE].networks()
     found = []
     for container in sorted(backend.containers.all(), key=lambda each: -each.record.created_at):
-        if container.is_running or includes_ended:
-            listed = descriptions.show_listed(container, backend.settings.cluster_id, networks)
-            if _matches_filters(container, listed, wanted) and has_labels(listed["Labels"], labels):
-                found.append(listed)
-    return json_response(found[:limit])
-
-
-def _limit(request: web.Request) -> int | None:
-    """Return the parameter `limit`, or None unless it is a positive number of at most nine digits."""
-    text = request.query.get("limit", "")
-    if text.isascii() and text.isdigit() and len(text) < 10:
-        return int(text) or None
-    return None
-
-
-def _matches_filters(container: NativeContainer, listed: Json, wanted: Mapping[str, Sequence[str]]) -> bool:
-    """Return whether the container matches at least one value of each filter."""
-    for key, values in wanted.items():
-        matches = _FILTERS[key]
-        if not any(matches(container, listed, value) for value in values):
-            return False
-    return True
-
-
-def _has_name(name: str, pattern: str) -> bool:
-    """Return whether `pattern` is a part of the name. Of Docker's regular expressions, only ^ and $ have a meaning."""
-    return any(pattern in f"^{text}$" for text in (name, name.removeprefix("/")))
+        shown = descriptions.show_listed(container, backend.settings.cluster_id, networks)
+        found.append(ListedContainer(shown, container.is_running, descriptions.health_of(container)))
+    return json_response(select_containers(request, found, wanted))
 
 
 async def inspect(request: web.Request) -> web.Response:

@@ -4,12 +4,13 @@ import time
 from collections.abc import Iterable, Mapping
 
 from core.clock import SECOND
-from core.model import MountType, Resources
+from core.model import Resources
 from pyswarm.common.durations import duration_in_words
 from pyswarm.common.json_objects import omit_none
 from pyswarm.daemon.wire.container import show_health
 from pyswarm.daemon.wire.json_types import Json, show_time
 from pyswarm.daemon.wire.mounts import show_mount
+from pyswarm.daemon.wire.task_containers import show_endpoints, show_listed_ports, show_mount_points
 from worker.executor.labels import task_labels
 from worker.executor.native.confinement.process import command_of
 from worker.executor.native.container import NativeContainer
@@ -44,21 +45,13 @@ def show_listed(container: NativeContainer, cluster_id: str, networks: Iterable[
         "ImageID": container.record.image_id,
         "Command": " ".join(_command(container)),
         "Created": container.record.created_at // SECOND,
-        "Ports": [
-            {
-                "IP": "0.0.0.0",  # noqa: S104
-                "PrivatePort": port.target_port,
-                "PublicPort": port.published_port,
-                "Type": port.protocol.name.lower(),
-            }
-            for port in ports
-        ],
+        "Ports": show_listed_ports(ports),
         "Labels": labels_of(container, cluster_id),
         "State": status_of(container),
         "Status": _status_text(container),
         "HostConfig": {"NetworkMode": _network_mode(container)},
         "NetworkSettings": {"Networks": _endpoints(container, networks)},
-        "Mounts": _mounts(container),
+        "Mounts": show_mount_points(container.mounts),
     }
 
 
@@ -87,7 +80,7 @@ def show_inspected(container: NativeContainer, cluster_id: str, networks: Iterab
             "NanoCpus": limits.nano_cpus,
             "Mounts": list(map(show_mount, spec.mounts)),
         },
-        "Mounts": _mounts(container),
+        "Mounts": show_mount_points(container.mounts),
         "Config": {
             "Hostname": config.get("hostname", ""),
             "User": spec.user or record.image_config.get("User") or "",
@@ -204,12 +197,7 @@ def _network_mode(container: NativeContainer) -> str:
 
 def _endpoints(container: NativeContainer, networks: Iterable[KnownNetwork]) -> Json:
     names = {network.id: network.settings.name for network in networks}
-    found: dict[str, Json] = {name: {} for name in container.task.spec.node_networks}
-    for each in container.task.addresses if container.is_running else ():
-        address, _, length = each.address.partition("/")
-        keys = ("GlobalIPv6Address", "GlobalIPv6PrefixLen") if ":" in address else ("IPAddress", "IPPrefixLen")
-        endpoint = found.setdefault(names.get(each.network_id, each.network_id), {"NetworkID": each.network_id})
-        endpoint.update(zip(keys, (address, int(length or 0)), strict=True))
+    found = show_endpoints(container.task, names, container.is_running)
     if not found and container.state.address:
         found["bridge"] = {"IPAddress": container.state.address}
     return found
@@ -221,15 +209,3 @@ def _ports(container: NativeContainer) -> Mapping[str, list[Json]]:
         binding = {"HostIp": "0.0.0.0", "HostPort": str(port.published_port)}  # noqa: S104
         found.setdefault(f"{port.target_port}/{port.protocol.name.lower()}", []).append(binding)
     return found
-
-
-def _mounts(container: NativeContainer) -> list[Json]:
-    return [
-        {
-            "Type": show_mount(mount)["Type"],
-            "Name" if mount.type is MountType.VOLUME else "Source": mount.source,
-            "Destination": mount.target,
-            "RW": not mount.read_only,
-        }
-        for mount in container.mounts
-    ]

@@ -6,9 +6,9 @@ from typing import cast
 
 from aiohttp import web
 
-from core.errors import InvalidArgument, NotFound, Unavailable
+from core.errors import NotFound, Unavailable
 from pyswarm.daemon.http.errors import ApiError
-from pyswarm.daemon.http.request import filters
+from pyswarm.daemon.http.request import supported_filters
 from pyswarm.daemon.node_api import NodeApi
 from worker.executor.backend import Backend
 from worker.executor.native.backend import NativeBackend
@@ -50,8 +50,4 @@ async def running_container(request: web.Request) -> NativeContainer:
 
 
 def known_filters(request: web.Request, known: Collection[str]) -> Mapping[str, Sequence[str]]:
-    """Return the filters that have values. Raises InvalidArgument for one that is not `known`."""
-    given = filters(request)
-    if unknown := sorted(given.keys() - set(known)):
-        raise InvalidArgument(f"invalid filter '{unknown[0]}'; the native executor has: {', '.join(sorted(known))}")
-    return {key: values for key, values in given.items() if values}
+    return supported_filters(request, known, "the native executor")

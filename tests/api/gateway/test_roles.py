@@ -1,5 +1,6 @@
 """What each role may call, and what it sees of other teams."""
 
+import getpass
 import json
 import re
 from pathlib import Path
@@ -8,7 +9,7 @@ import aiohttp
 import pytest
 from yarl import URL
 
-from core.model import LogLine, Secret, Service
+from core.model import LogLine, Secret, Service, User
 from core.settings.teams import Access
 from manager.state.store import STORED
 from pyswarm.daemon.access.roles import ROLES
@@ -38,9 +39,9 @@ MARKER = "marker"
 ROUTES = {f"{method} {path}".replace("{id}", "{ref}") for method, path, _ in endpoints.ROUTES}
 ADMINS_ONLY = re.compile(
     r"\S+ /swarm/.*|(POST|DELETE) /nodes.*"
-    r"|\S+ /pyswarm/(nodes|backup|restore|recovery|notifiers|users|builds|audit)(/.*)?"
+    r"|\S+ /pyswarm/(nodes|backup|restore|recovery|notifiers|users|builds)(/.*)?"
     r"|(POST|DELETE) /pyswarm/(teams|gateway|backup-targets|router|paths|certificates/\{ref\})(/.*)?"
-    r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /containers/json|GET /pyswarm/hazards/leave"
+    r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /pyswarm/hazards/leave"
 )
 
 
@@ -76,6 +77,7 @@ async def test_all_routes_refuse_lower_roles(gateway: RunningGateway, engine, pr
     rests = ("", "/x", "/x/archive", "/create", "/x/start/y")
     methods = ("GET", "HEAD", "POST", "PUT", "DELETE")
     routes |= {f"{method} /{noun}{rest}" for noun in endpoints.NOUNS for rest in rests for method in methods}
+    routes -= {"GET /volumes/x", "GET /volumes/create"}  # examples of a listed route
     async with aiohttp.ClientSession("http://d", connector=aiohttp.UnixConnector(str(gateway.socket_path))) as nobody:
         for route in sorted(routes):
             method, path = route.split()
@@ -118,7 +120,7 @@ async def test_no_response_shows_another_team(gateway: RunningGateway) -> None:
     session = await gateway.session(await gateway.add_user("ana", "deployer:shop"))
     seen = await all_reads(session, own)
     assert "private-variable" in seen["/services/shop_web"][1]
-    assert "shop_web" in seen["/events"][1]
+    assert all("shop_web" in seen[path][1] for path in ("/events", "/containers/json", "/volumes"))
     assert {path: text for path, (_, text) in seen.items() if re.search(f"{MARKER}|blog|SWMTKN", text)} == {}
     for path, (status, text) in (await all_reads(session, [*foreign, "blog"])).items():
         if any(ref in path for ref in (*foreign, "blog")):
@@ -169,7 +171,14 @@ async def test_viewer_sees_states_and_logs_but_no_values(gateway: RunningGateway
         "network ls",
     ):
         assert (await viewer.run(*words.split())).stderr.count("Error") == 0, words
-    for words in ("service scale shop_web=2", "exec shop_web true", "stack rollback shop", "secret rm shop_web-key"):
+    for words in (
+        "service scale shop_web=2",
+        "exec shop_web true",
+        "cp shop_web:/etc -",
+        "audit",
+        "stack rollback shop",
+        "secret rm shop_web-key",
+    ):
         assert "may only view" in (await viewer.run(*words.split())).stderr, words
 
 
@@ -185,7 +194,7 @@ async def test_deployer_works_with_its_stack_and_no_other(gateway: RunningGatewa
         refused = await ana.run("stack", "deploy", "--detach", "-c", file, stack)
         assert refused.exit != 0, stack
         assert "use one of the stacks shop" in refused.stderr or "policy" in refused.stderr, refused.stderr
-    assert "exec -i" in (await ana.run("cp", "shop_web:/etc", "-")).stderr
+    assert "no service or running task" in (await ana.run("cp", f"blog_{MARKER}:/etc", "-")).stderr
     foreign = await ana.run("stack", "rm", "blog")
     assert (foreign.exit, foreign.stdout, "none of your teams" in foreign.stderr) == (1, "", True)
     assert "none of your teams" in (await ana.run("stack", "run", "--stack", "blog", "web")).stderr
@@ -256,3 +265,47 @@ async def test_lookup_in_a_registry_cannot_reach_the_node(gateway: RunningGatewa
     async with session.get(URL(f"/distribution/{name}/json", encoded=True)) as response:
         assert response.status in (400, 403)
     assert [request for request in engine.asked if "_ping" not in request] == []
+
+
+@pytest.mark.usefixtures("stacks")
+async def test_deployer_reads_the_audit_lines_of_itself_and_its_stacks(gateway: RunningGateway, laptop) -> None:
+    namesake = getpass.getuser()  # of the admin who has deployed on the socket
+    link = await gateway.add_user(namesake, "deployer:shop")
+    deployer = await laptop(link)
+    session = await gateway.session(link)
+    foreign = gateway.cluster.store.service_by_name(f"blog_{MARKER}")
+    await call(session, "DELETE", f"/services/{foreign.id}")
+    await call(session, "DELETE", "/services/shop_web")
+    audit = ("audit", "--format", "{{.Action}} {{.Object}} {{.Address}}")
+    own = ["service remove (hidden) 127.0.0.1", "service remove shop_web 127.0.0.1"]
+    assert (await deployer(*audit)).lines == own
+    assert (await deployer(*audit, "--stack", "shop")).lines == [*2 * ["stack deploy shop (hidden)"], own[1]]
+    both = await gateway.session(await gateway.add_user("bo", "deployer:shop", "viewer:blog"))
+    for query in ("stack=blog", "object=blog", "stack=shop&object=blog", f"user={namesake}"):
+        assert (await call(both, "GET", f"/pyswarm/audit?{query}"))[0] == 403, query
+
+
+async def test_user_lists_and_revokes_only_its_own_tokens(gateway: RunningGateway, laptop, pyswarm) -> None:
+    ana = await laptop(await gateway.add_user("ana", "viewer:shop"))
+    await gateway.add_user("bo", "viewer:shop")
+    await pyswarm("user", "token", "--device", "lost-laptop", "ana")
+    _, current, lost = (await ana("whoami", "--tokens")).lines
+    assert ("this login" in current, "lost-laptop" in lost) == (True, True)
+    (foreign,) = gateway.cluster.store.named(User, "bo").tokens
+    assert "you have no token" in (await ana.run("logout", "--id", foreign.digest[:12])).stderr
+    await ana("logout", "--id", lost.split()[0])
+    assert (await ana("whoami", "--tokens")).lines[1:] == [current]
+
+
+@pytest.mark.programs("docker")
+@pytest.mark.usefixtures("stacks")
+async def test_docker_lists_and_inspects_the_objects_of_the_team(gateway: RunningGateway, laptop) -> None:
+    ana = await laptop(await gateway.add_user("ana", "deployer:shop"))
+    docker = ("connect", "--", "docker")
+    (line,) = (await ana(*docker, "ps", "--format", "{{.Names}} {{.Status}}")).lines
+    assert re.match(r"shop_web\.1\.\w+ Up ", line)
+    assert (await ana(*docker, "ps", "-aq", "--filter", "label=com.docker.compose.project=blog")).lines == []
+    assert (await ana(*docker, "volume", "ls", "-q", "--filter", "name=data")).lines == ["shop_web-data"]
+    names = ("shop_web", "shop_web-data", "shop_web-net", "shop_web-key")
+    assert len(json.loads((await ana(*docker, "inspect", *names)).stdout)) == len(names)
+    assert "no such object" in (await ana.run(*docker, "inspect", f"blog_{MARKER}")).stderr.lower()

@@ -82,6 +82,10 @@ def test_deployer_deploys_debugs_and_rolls_back(team_cluster: Cluster, ana: Lapt
     assert ana("exec", "-i", "shop_web", "sh", "-c", "cat > /data/row; wc -c < /data/row", input=data).strip() == str(
         len(data)
     )
+    ana("cp", "shop_web:/data/row", "/srv/host/row")
+    assert ana.host.path("/srv/host/row").read_bytes() == data
+    ana("cp", "/srv/host/row", "shop_web:/data/copy")
+    ana("exec", "shop_web", "cmp", "/data/row", "/data/copy")
     assert "ana " in ana("service", "history", "shop_web")
     assert "only admins may build" in ana.refusal("stack", "deploy", "--build", "--builder", "node", "-c", FILE, "shop")
     assert "privileged" in ana.refusal("exec", "--privileged", "shop_web", "id")
@@ -115,6 +119,9 @@ def test_docker_works_through_connect(ana: Laptop) -> None:
     )
     assert "here" in ana(*docker("service", "logs", "shop_tool"))
     assert ana(*docker("exec", "-i", "shop_tool.1", "cat"), input=b"text") == "text"
+    container = ana(*docker("ps", "--quiet", "--filter", "name=shop_tool")).strip()
+    assert ana(*docker("inspect", "--format", "{{.Name}}", container)).startswith("/shop_tool.1.")
+    ana("connect", "--", "pyswarm", "stack", "deploy", "--build", "-c", FILE, "shop")
     assert "only admins may" in ana.refusal(*docker("run", "busybox"))
     assert "only admins may" in ana.refusal(*docker("cp", "shop_tool.1:/etc/passwd", "-"))
     assert "none of your teams" in ana.refusal(*docker("stack", "deploy", "-c", "/srv/host/tool.yaml", "shopping"))

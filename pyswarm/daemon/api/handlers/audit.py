@@ -12,6 +12,7 @@ from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http import audit_files
 from pyswarm.daemon.http.request import moment, node_of
+from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.task_lookup import hostname
 from pyswarm.daemon.wire.json_types import show_log_time
 
@@ -24,8 +25,12 @@ async def show_trail(request: web.Request) -> web.Response:
     """Return the last `tail` (default 1000) `Entries` that match `since`, `until`, `user`, `stack` and `object`.
 
     `More` says that older ones match too. `Unreachable` maps the managers whose entries are missing to the reasons.
+    Deployers get [a part](audit.md#for-deployers).
     """
-    node, (wanted, tail) = node_of(request), _wanted(request)
+    return json_response(await read_trail(node_of(request), *wanted_by(request)))
+
+
+async def read_trail(node: NodeApi, wanted: AuditRequest, tail: int) -> api.AuditTrail:
     streams, view, unreachable = node.streams(), node.view(), dict[str, str]()  # without a quorum too
     assert view is not None, "only managers have streams"
 
@@ -41,10 +46,10 @@ async def show_trail(request: web.Request) -> web.Response:
 
     parts = await asyncio.gather(*(entries_of(item.id) for item in view.nodes() if item.role is Role.MANAGER))
     entries = audit_files.last((entry for part in parts for entry in part), tail)
-    return json_response(api.AuditTrail(Entries=entries, Unreachable=unreachable, More=sum(map(len, parts)) > tail))
+    return api.AuditTrail(Entries=entries, Unreachable=unreachable, More=sum(map(len, parts)) > tail)
 
 
-def _wanted(request: web.Request) -> tuple[AuditRequest, int]:
+def wanted_by(request: web.Request) -> tuple[AuditRequest, int]:
     """Return the request for each manager, and the number of entries. One more shows whether older ones exist."""
     text = request.query.get("tail") or "1000"
     if not (text.isascii() and text.isdigit() and len(text) < 9 and 0 < (tail := int(text)) <= _MOST_ENTRIES):

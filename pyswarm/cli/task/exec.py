@@ -80,7 +80,7 @@ def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool)
             terminal.enter_context(on_terminal(client, f"/exec/{exec_id}/resize", is_raw=is_interactive))
         connection = client.upgrade(f"/exec/{exec_id}/start", options, {END_MARKS_HEADER: "1"})
         try:
-            with terminal.pop_all():  # restores the terminal before an error is printed
+            with client.explaining_cuts(), terminal.pop_all():  # restores the terminal before an error is printed
                 exchange(connection, is_interactive, is_framed=not has_terminal)
             return _exit_code(client, exec_id, has_terminal)
         except PyswarmError as error:

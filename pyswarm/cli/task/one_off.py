@@ -53,7 +53,8 @@ def run_one_off(
                         print_text(result["Error"], err=True)
                     return int(result.get("ExitCode", OWN_ERROR))
     sender.check()
-    raise Unavailable("lost the connection to the daemon, so the command is stopped. Its result is unknown")
+    with client.explaining_cuts():
+        raise Unavailable("lost the connection to the daemon, so the command is stopped. Its result is unknown")
 
 
 def _forward_signals(client: Client, task_id: str) -> None:

@@ -19,12 +19,14 @@ from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed
 from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.client.connection import Client, running_tasks_path
+from pyswarm.client.errors import UNAUTHORIZED, ApiError
 from pyswarm.client.two_way import Duplex
 
 _CHUNK = 65536
 _BACKLOG = 128
 _ACCEPT_PAUSE = 0.1
 """Seconds to wait after a connection could not be accepted."""
+_CHECK_SECONDS = 0.5
 _RESET = struct.pack("ii", 1, 0)
 """The value of SO_LINGER with which `close` resets the connection."""
 
@@ -69,14 +71,17 @@ def port_forward(client: Client, target: str, ports: tuple[Ports, ...], address:
             host, port, *_ = sock.getsockname()
             print_text(f"{_shown(host)}:{port} -> port {pair.remote} of {first['Name']}")
         print_text("Press Ctrl+C to stop.")
-        while True:
-            for key, _ in selector.select():
+        login_ended = threading.Event()
+        while not login_ended.is_set():
+            for key, _ in selector.select(_CHECK_SECONDS):
                 try:
                     connection, _ = key.fileobj.accept()  # type: ignore[union-attr]
                 except OSError:  # the client has disconnected, or too many files are open
                     time.sleep(_ACCEPT_PAUSE)
                     continue
-                threading.Thread(target=_forward, args=(client, path, key.data, connection), daemon=True).start()
+                arguments = (client, path, key.data, connection, login_ended)
+                threading.Thread(target=_forward, args=arguments, daemon=True).start()
+    raise click.ClickException("the ports are closed, because your login has ended")
 
 
 def _listen(address: str, ports: tuple[Ports, ...]) -> list[tuple[socket.socket, Ports]]:
@@ -95,13 +100,15 @@ def _listen(address: str, ports: tuple[Ports, ...]) -> list[tuple[socket.socket,
     return found
 
 
-def _forward(client: Client, path: str, port: int, connection: socket.socket) -> None:
+def _forward(client: Client, path: str, port: int, connection: socket.socket, login_ended: threading.Event) -> None:
     """Forward one connection. If this fails, reset only this connection."""
     try:
         task = client.open_duplex(path, {"port": port})
     except PyswarmError as error:
         print_text(error.message, err=True)
         _reset(connection)
+        if isinstance(error, ApiError) and error.status == UNAUTHORIZED:
+            login_ended.set()
         return
     upload = threading.Thread(target=_upload, args=(connection, task), daemon=True)
     upload.start()
@@ -117,6 +124,8 @@ def _forward(client: Client, path: str, port: int, connection: socket.socket) ->
             connection.shutdown(socket.SHUT_RD)  # otherwise, `join` could wait for `recv` in the other thread
         upload.join()
         _reset(connection)
+        if reason := client.why_closed():
+            print_text(reason, err=True)
     finally:
         task.close()
 

@@ -28,7 +28,7 @@ from pyswarm.client.deployment.node_paths import label_paths
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.project_paths import convert_project_paths
-from pyswarm.client.deployment.refusals import refusals_with_lines
+from pyswarm.client.deployment.refusals import check_policy, refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes, former_owner, removed_routes
 from pyswarm.client.deployment.safe_defaults import with_safe_defaults
@@ -58,7 +58,7 @@ class DesiredStack(NamedTuple):
     copied: Copied
     """What the deployment copies from the project."""
     notes: Sequence[str] = ()
-    """What each bind mount in the files means."""
+    """What each bind mount in the files means, and which default limits of a team apply."""
     left_alone: Sequence[api.ServiceSpec] = ()
     """The present specs of the files' other services, if only some are deployed."""
 
@@ -99,15 +99,17 @@ def desired_stack(
     desired = DesiredStack(name, networks, external, files, services, stack, copied, [*copied.notes, *on_nodes.notes])
     for service in desired.services:
         check_known_fields(client, service)
+    specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
+    for service in desired.services:
+        service["Mode"] = with_kept_count(service, specs.get(service["Name"]))["Mode"]
+    limit_notes = check_policy(client, stack, name, with_placeholder_ids(desired.services), desired.networks, intent)
+    desired = desired._replace(notes=[*desired.notes, *limit_notes])
     _check_external(client, stack, desired)
     known_networks = client.get("/networks") if stack.networks else ()
     for warning in check_networks(stack, name, known_networks):
         reporter.warn_once(warning)
     _check_new_networks(client, stack, desired, known_networks)
     _check_existing(stack, desired, existing)
-    specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
-    for service in desired.services:
-        service["Mode"] = with_kept_count(service, specs.get(service["Name"]))["Mode"]
     _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
     with refusals_with_lines(

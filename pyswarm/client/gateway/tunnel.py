@@ -103,12 +103,13 @@ class GatewayTunnel:
 
     def new_loss(self) -> str:
         """Ask the manager which right the user has lost since the login. Each loss is returned only once."""
+        if self._folder is None:
+            return ""
+        loss = self._run(self._dialer.lost_rights())
         with self._lock:
-            if self._folder is None:
-                return ""
-            known = self._known_loss
-            self._known_loss = self._run(self._dialer.lost_rights())
-            return "" if self._known_loss == known else self._known_loss
+            is_new = loss != self._known_loss
+            self._known_loss = loss
+        return loss if is_new else ""
 
     def check_manager(self) -> None:
         """Close the kept connections. A new one leads to a manager that has a quorum."""

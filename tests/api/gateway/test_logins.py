@@ -3,7 +3,7 @@
 import asyncio
 import json
 import stat
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 
 import aiohttp
@@ -124,6 +124,20 @@ async def test_stream_outlives_more_rights_and_names_a_lost_one(gateway, pyswarm
 async def test_bad_input_is_refused(gateway: RunningGateway, pyswarm, words: str, message: str) -> None:
     result = await pyswarm.run(*words.split())
     assert (result.exit != 0, message in result.stderr) == (True, True), result.stderr
+
+
+async def test_port_forward_ends_with_its_login(gateway: RunningGateway, pyswarm, laptop) -> None:
+    await gateway.cluster.run("web")
+    ana = await laptop(await gateway.add_user("ana", "admin"))
+    forward = await ana.start("port-forward", "web", ":80")
+    host, port = (await forward.stdout.readline()).decode().split()[0].split(":")
+    await pyswarm("user", "rm", "ana")
+    while forward.returncode is None:  # the first attempt may use a connection that the manager is just closing
+        with suppress(ConnectionError):
+            _, writer = await asyncio.open_connection(host, int(port))
+            writer.close()
+        await asyncio.sleep(0.5)
+    assert (forward.returncode, b"revoked" in await forward.stderr.read()) == (1, True)
 
 
 async def connection(gateway: RunningGateway):

@@ -25,9 +25,10 @@ class Refusal:
     def __str__(self) -> str:
         if not self.flag:
             return f"{self.reason}. No exception allows it"
+        if self.drawback:
+            return f"{self.reason}. An admin could give the team `{self.flag}`, but {self.drawback}"
         command = f"pyswarm team update {self.team} " if self.is_team_stored else ""
-        text = f"{self.reason}. An admin can allow it with `{command}{self.flag}`"
-        return f"{text}, but {self.drawback}" if self.drawback else text
+        return f"{self.reason}. An admin can allow it with `{command}{self.flag}`"
 
 
 def allow_flag(exception: str) -> str:

@@ -129,15 +129,16 @@ async def test_bad_input_is_refused(gateway: RunningGateway, pyswarm, words: str
 async def test_port_forward_ends_with_its_login(gateway: RunningGateway, pyswarm, laptop) -> None:
     await gateway.cluster.run("web")
     ana = await laptop(await gateway.add_user("ana", "admin"))
-    forward = await ana.start("port-forward", "web", ":80")
-    host, port = (await forward.stdout.readline()).decode().split()[0].split(":")
-    await pyswarm("user", "rm", "ana")
-    while forward.returncode is None:  # the first attempt may use a connection that the manager is just closing
-        with suppress(ConnectionError):
-            _, writer = await asyncio.open_connection(host, int(port))
-            writer.close()
-        await asyncio.sleep(0.5)
-    assert (forward.returncode, b"revoked" in await forward.stderr.read()) == (1, True)
+    async with ana.on_a_terminal("port-forward", "web", ":80") as terminal:
+        await terminal.shows("Ctrl+C")
+        host, port = terminal.text.split()[0].split(":")
+        await pyswarm("user", "rm", "ana")
+        while "revoked" not in terminal.text:  # an attempt may use a connection that the manager is just closing
+            with suppress(ConnectionError):
+                _, writer = await asyncio.open_connection(host, int(port))
+                writer.close()
+            await asyncio.sleep(0.5)
+        assert await terminal.ended() == 1
 
 
 async def connection(gateway: RunningGateway):

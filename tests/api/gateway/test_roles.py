@@ -3,6 +3,7 @@
 import getpass
 import json
 import re
+from itertools import count
 from pathlib import Path
 
 import aiohttp
@@ -103,6 +104,7 @@ async def all_reads(session: aiohttp.ClientSession, refs: list[str]) -> dict[str
 @pytest.fixture
 def late_clock(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyswarm.daemon.api.handlers.events.time_ns", lambda: 2 * 10**18)
+    monkeypatch.setattr("pyswarm.daemon.api.audited_request.time_ns", count(2 * 10**18).__next__)
 
 
 def references(gateway: RunningGateway, word: str) -> list[str]:
@@ -267,7 +269,7 @@ async def test_lookup_in_a_registry_cannot_reach_the_node(gateway: RunningGatewa
     assert [request for request in engine.asked if "_ping" not in request] == []
 
 
-@pytest.mark.usefixtures("stacks")
+@pytest.mark.usefixtures("late_clock", "stacks")
 async def test_deployer_reads_the_audit_lines_of_itself_and_its_stacks(gateway: RunningGateway, laptop) -> None:
     namesake = getpass.getuser()  # of the admin who has deployed on the socket
     link = await gateway.add_user(namesake, "deployer:shop")
@@ -279,7 +281,8 @@ async def test_deployer_reads_the_audit_lines_of_itself_and_its_stacks(gateway: 
     audit = ("audit", "--format", "{{.Action}} {{.Object}} {{.Address}}")
     own = ["service remove (hidden) 127.0.0.1", "service remove shop_web 127.0.0.1"]
     assert (await deployer(*audit)).lines == own
-    assert (await deployer(*audit, "--stack", "shop")).lines == [*2 * ["stack deploy shop (hidden)"], own[1]]
+    of_admin = ["stack deploy shop/1 (hidden)", "stack deploy shop/2 (hidden)"]
+    assert (await deployer(*audit, "--stack", "shop")).lines == [*of_admin, own[1]]
     both = await gateway.session(await gateway.add_user("bo", "deployer:shop", "viewer:blog"))
     for query in ("stack=blog", "object=blog", "stack=shop&object=blog", f"user={namesake}"):
         assert (await call(both, "GET", f"/pyswarm/audit?{query}"))[0] == 403, query

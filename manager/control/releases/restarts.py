@@ -6,7 +6,9 @@ from dataclasses import replace
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.levels import LEVEL_0_5
 from core.model import Release, ReleaseRequest, Service, ServiceSpec
+from core.settings.releases import State
 from manager.control.releases.one_shots import ran_to_completion
+from manager.queries.clients import is_switching
 from manager.queries.releases import active_release, count_of
 from manager.queries.sidecars import main_of
 from manager.queries.tasks import is_live
@@ -66,6 +68,9 @@ def _obstacle(view: View, service: Service, one_shots: Collection[str]) -> str:
 
 
 def force_update_of(release: Release, spec: ServiceSpec, service: Service) -> int:
-    """Return the counter with which the service gets `spec`. Only a restart and its revert change the service's."""
-    source = spec if release.options.is_restart else service.spec
-    return source.task.force_update
+    """Return the counter with which the service gets `spec`. A deployment keeps the service's."""
+    if release.options.is_restart:
+        return spec.task.force_update
+    if release.state == State.REVERTING and is_switching(service) and service.previous_spec is not None:
+        return service.previous_spec.task.force_update  # the old tasks may be from before a superseded restart
+    return service.spec.task.force_update

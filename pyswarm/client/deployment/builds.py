@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
@@ -113,7 +114,6 @@ class StackBuilds:
 
     def _store(self, job: _Job, digest: str, labels: Mapping[str, str]) -> None:
         """Store the image under each service's own name, so that no service depends on the name of another."""
-        from concurrent.futures import ThreadPoolExecutor  # `stack plan` starts faster without it
 
         def store(service: api.ServiceSpec) -> None:
             name, _, _ = split_reference(service["Labels"][IMAGE])

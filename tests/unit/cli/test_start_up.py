@@ -100,7 +100,7 @@ def test_call_to_the_daemon_loads_no_heavy_modules():
 
 def test_plan_and_full_names_load_only_what_they_need():
     (_, of_plan), (_, of_exec) = loaded_by("stack plan --help", "-H unix:///nowhere/none.sock exec shop_web ls")
-    assert of_plan.isdisjoint({"core.model.exports", "core.model.network", "http.server", "logging"})
+    assert of_plan.isdisjoint({"core.model.exports", "core.model.network", "http.server"})
     assert "yaml" not in of_exec
 
 

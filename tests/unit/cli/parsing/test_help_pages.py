@@ -43,7 +43,7 @@ def test_every_example_can_be_parsed(files, example):
 def test_main_help_begins_with_examples_and_lists_each_command_once(files):
     assert list(map(parsed, FIRST_EXAMPLES)) == ["init", "deploy", "status"]
     (first, examples), *groups, (last, _) = sections("").items()
-    assert (first, len(examples), groups[0][1][0], last) == ("Examples", 3, "stack", "Options")
+    assert (first, len(examples), groups[0][1][0], last) == ("Examples", 3, "deploy", "Options")
     assert [name for _, names in groups for name in names] == list(COMMANDS)
 
 

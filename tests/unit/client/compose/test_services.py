@@ -98,7 +98,7 @@ def test_ports_are_ignored_on_an_external_network_named_host():
             "volume.labels: ignored",
         ),
         ("tty: true", "networks: {default: {ipam: {options: {a: b}}}}", ":2: networks.default.ipam.options: ignored"),
-        ("tty: true", "networks: {n: {external: true, name: m, internal: true}}", "n.internal: ignored, because the"),
+        ("tty: true", "networks: {n: {external: true, name: m, attachable: true}}", "n.attachable: ignored, because"),
         ("tty: true", "secrets: {a: {name: a, driver_opts: {a: b}}}", "secrets.a.driver_opts: ignored"),
         ("tty: true", "models: {a: {model: b}}", ":2: models: ignored"),
     ],

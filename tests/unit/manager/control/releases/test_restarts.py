@@ -8,6 +8,8 @@ from core.clock import SECOND
 from core.errors import PyswarmError
 from core.model import TaskState
 from core.settings.releases import Outcome, State
+from core.settings.sidecars import SIDECAR_OF
+from manager.control.releases.steps import cancel_release
 from manager.queries.releases import expiry_of, releases_of, restorable
 from tests.support.memory.releases import migration, server
 from tests.unit.manager.control.releases.site import Site, app
@@ -53,6 +55,26 @@ def test_restart_neither_hides_nor_displaces_the_releases_of_a_rollback(site: Si
     assert [item.number for item in restorable(site.store, releases_of(site.store, "shop"))] == [2, 1]
     site.deploy(is_rollback=True)
     assert site.running_images("web") == ["web:1"]
+
+
+def test_group_with_a_sidecar_restarts_once():
+    site = Site()
+    site.deploy(server("shop_web", "web:1"), server("shop_proxy", "proxy:1", labels={SIDECAR_OF: "web"}, update=None))
+    site.started.clear()
+    assert site.deploy(is_restart=True).state == State.SUCCEEDED
+    assert sorted(site.started) == [("shop_proxy", "proxy:1"), ("shop_web", "web:1")]
+
+
+def test_revert_of_a_deployment_that_supersedes_a_restart_keeps_the_old_tasks(site: Site):
+    old = site.serving("web")
+    site.send(is_restart=True)
+    site.run(5)
+    site.send(*specs("web:2")[:3])
+    site.run(5)
+    site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    assert site.finish(3).state == State.REVERTED
+    assert site.serving("web") == old
+    assert all(of_route for of_route, _ in site.seen)
 
 
 def test_restart_keeps_the_expiry():

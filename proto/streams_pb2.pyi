@@ -87,7 +87,7 @@ class StreamFrame(_message.Message):
     EXIT_FIELD_NUMBER: _builtins.int
     FACTS_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
-    """at most 32 KiB"""
+    """at most 64 KiB"""
     @_builtins.property
     def ticket(self) -> Global___StreamTicket: ...
     @_builtins.property

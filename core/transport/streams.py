@@ -10,8 +10,8 @@ from core.errors import PyswarmError, Unavailable
 from core.transport.rpc import error_of, error_with
 from proto.streams_pb2 import StreamEnd, StreamError, StreamFrame
 
-MAX_DATA = 32 << 10
-"""The maximum size of a frame's data in bytes."""
+MAX_DATA = 64 << 10
+"""The maximum size of a frame's data in bytes. gRPC's cost is mostly per frame, and a pipe holds this much."""
 
 
 class Call(Protocol):

@@ -16,7 +16,7 @@ from pyswarm.client.compose.names import object_name, service_name
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import ApiPath, Client, Query, path_to
-from pyswarm.client.errors import BAD_REQUEST, ApiError, OperationFailed
+from pyswarm.client.errors import BAD_REQUEST, NOT_FOUND, ApiError, OperationFailed
 from pyswarm.client.failover import Effect
 from pyswarm.client.texts.teams import default_limit_notes
 from pyswarm.common import api
@@ -69,12 +69,12 @@ class _Policy:
         """By the service's spec as JSON. The searches for a service's refusals try mostly the same specs."""
 
     def review(self, body: object, query: Query = None) -> api.PolicyReview | None:
-        """Return None if a spec is invalid."""
+        """Return None if a spec is invalid, or the daemon lacks the route."""
         path = ApiPath[api.PolicyReview](f"{path_to('/pyswarm/stacks', self._name)}/policy")
         try:
             return self._client.post(path, body, query, effect=Effect.READ)
         except ApiError as error:
-            if error.status != BAD_REQUEST:
+            if error.status not in (BAD_REQUEST, NOT_FOUND):
                 raise
             return None
 

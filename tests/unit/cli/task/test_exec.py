@@ -14,17 +14,20 @@ from unittest.mock import Mock
 import pytest
 
 from core.docker.log_frames import END_OF_OUTPUT, STDIN, STDOUT, framed
+from core.errors import Unavailable
 from pyswarm.cli.task import exec as execs
 from pyswarm.cli.task import standard_input
 from pyswarm.cli.task.terminal import exchange, on_terminal
+from pyswarm.client.connection import Client
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.two_way import RawStream
 
 
-class Daemon:
+class Daemon(Client):
     """Answers each request for the state of the command with the next item of `answers`."""
 
     def __init__(self, *responses: dict[str, Any] | ApiError) -> None:
+        super().__init__("unused")
         self._responses = iter(responses)
 
     def get(self, path: str) -> Any:
@@ -59,6 +62,13 @@ def test_interrupt_says_that_the_command_may_still_run(monkeypatch, capsys) -> N
     with pytest.raises(KeyboardInterrupt):
         execs._run(Daemon(), "e", has_terminal=False, is_interactive=False)
     assert "may still run" in capsys.readouterr().err
+
+
+def test_cut_by_the_gateway_has_its_reason(monkeypatch, capsys) -> None:
+    monkeypatch.setattr(execs, "exchange", Mock(side_effect=Unavailable("cut")))
+    monkeypatch.setattr(Daemon, "why_closed", lambda _: "a lost role")
+    assert execs._run(Daemon(), "e", has_terminal=False, is_interactive=False) == 255
+    assert "cut\na lost role\n" in capsys.readouterr().err
 
 
 def test_closed_output_is_not_reported_as_a_lost_daemon(monkeypatch) -> None:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from core.docker.log_frames import STDIN, framed
 from pyswarm.client.errors import OperationFailed
 
-_CHUNK = 32 << 10
+_CHUNK = 64 << 10
 
 
 class InputSender:

@@ -107,6 +107,8 @@ def _of_release(release: Release, period: range) -> Iterator[UsageMark]:
     if release.meta.created_at in period:
         message = f" ({release.options.message})" if release.options.message else ""
         verb = "rolls back" if release.is_rollback else "changes"
+        if release.options.is_restart:
+            verb = "restarts"
         changed = ", ".join(member.name for member in changed_services(release)) or "no service"
         yield _mark(release.meta.created_at, f"{name}{message} {verb} {changed}")
     ended_at = release.ended_at or release.meta.updated_at

@@ -7,6 +7,7 @@ from time import time_ns
 from core.errors import PyswarmError
 from core.limits import MAX_HISTORY_NODES, MAX_HISTORY_SERVICES
 from core.logs import logger
+from core.model import Service
 from core.model.traffic import RouteCounts
 from core.settings.service import settings_of
 from manager.server.manager import Manager
@@ -54,7 +55,8 @@ class UsageRecorder:
         await write_copies(self._manager.streams, self._store, minute)
 
     def _is_within_limits(self) -> bool:
-        return len(self._store.nodes()) <= MAX_HISTORY_NODES and len(self._store.services()) <= MAX_HISTORY_SERVICES
+        nodes, _ = self._store.size()
+        return nodes <= MAX_HISTORY_NODES and len(self._store.all(Service)) <= MAX_HISTORY_SERVICES
 
     def _totals(self) -> dict[str, RouteCounts]:
         """Return the counters of each service that has routes, or had requests through earlier ones."""

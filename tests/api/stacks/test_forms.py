@@ -70,6 +70,7 @@ def sent(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Any], dict
             "GET /swarm": {"Spec": {}},
             "GET /networks": [],
             "GET /services": [],
+            "GET /tasks": [],
             "POST /networks/create": {"Id": ID},
             "POST /services/create": {"ID": ID},
             "POST /configs/create": {"ID": ID},

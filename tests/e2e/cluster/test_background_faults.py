@@ -15,6 +15,8 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 OF_THE_SESSION = {"worker.session.session:Session._write", "manager.dispatcher.servicer:_read"}
 """The functions whose tasks are replaced when a node reports a fault, because it registers again to do so."""
+FINITE = {"pyswarm.daemon.main:load_remaining_modules", "manager.streams.node_streams:_AbortableCall.read"}
+"""The functions whose tasks wait for long, but end: a minute after the daemon's start, and with a stream's message."""
 
 
 def deploy(cluster: Cluster, file: Path, version: str) -> None:
@@ -45,7 +47,7 @@ def logged(log: str) -> set[str]:
 
 
 def lasting_tasks(daemon: Faulty) -> set[tuple[str, str]]:
-    tasks = daemon.tasks()
+    tasks = {task for task in daemon.tasks() if task[0] not in FINITE}
     time.sleep(2)
     return tasks & daemon.tasks()
 
@@ -75,7 +77,9 @@ def test_error_in_the_router_ends_no_other_part(tmp_path: Path) -> None:
             lambda: "InjectedError" in cluster.nodes()["m1"]["Status"].get("Message", ""),
         )
         # The list lacks a task that has just been woken. One that was replaced never returns with its name.
-        wait_for("the other tasks still run", lambda: functions(others - daemon.tasks()) <= OF_THE_SESSION)
+        for task in others - daemon.tasks():
+            if task[0] not in OF_THE_SESSION:
+                wait_for(f"{task} still runs", lambda task=task: task in daemon.tasks())
         deploy(cluster, tmp_path / "stack.yml", "second")
 
 

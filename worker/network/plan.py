@@ -6,6 +6,7 @@ to containers and nodes that the managers have announced.
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
+from hashlib import sha256
 from ipaddress import ip_address
 from typing import NamedTuple
 
@@ -198,8 +199,11 @@ def commands(old: Plan, new: Plan, underlay: str = "") -> Commands:
 def _new_device(name: str, device: Device, underlay: str) -> list[str]:
     local = f" local {device.local}" if device.local else ""
     kind = underlay if device.is_encrypted else "type vxlan"  # with an empty `underlay`, the command fails
+    # udev would replace a random address, and the kernel then deletes the device's neighbour entries.
+    mac = (b"\xfe" + sha256(f"{name}{local}".encode()).digest()[:5]).hex(":")
+    link = f"{name} address {mac} mtu {device.mtu}"
     return [
-        f"link add {name} mtu {device.mtu} {kind} id {device.vni} dstport {device.port}{local} nolearning proxy",
+        f"link add {link} {kind} id {device.vni} dstport {device.port}{local} nolearning proxy",
         f"link set {name} master {device.bridge} up",
     ]
 

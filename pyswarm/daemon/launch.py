@@ -16,7 +16,8 @@ from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 
 UNIT = "pyswarm.service"
 LOG = Path("/var/log/pyswarm.log")
-_SECONDS = 30.0
+_SECONDS = 120.0
+"""The time that the unit's watchdog gives a daemon for its start."""
 _SYSTEMCTL_SECONDS = 300.0
 _SEE_JOURNAL = f"see `journalctl -u {UNIT}`"
 
@@ -25,7 +26,7 @@ def start_daemon(socket_path: str, is_up: Callable[[], bool], executor: str | No
     """Start the daemon and return once `is_up` returns true. `executor` counts only outside a cluster.
 
     Uses systemd if the unit is installed, else starts a detached process. Raises FailedPrecondition if only root may
-    start the daemon. Raises Unavailable if the daemon cannot be started or does not answer within 30 s.
+    start the daemon. Raises Unavailable if the daemon cannot be started or does not answer within two minutes.
     """
     if executor is not None:
         _prepare_executor(executor)

@@ -19,7 +19,7 @@ from tests.support.lab.cluster import PYSWARM
 from tests.support.lab.images import BUILD, build_images
 from tests.support.servers.engine import PrivateEngine
 from tests.support.system.cgroups import SEPARATE_CONTROLLERS
-from tests.support.system.debian_machine import ADDRESS, RECIPE, DebianMachine, build_package, with_version
+from tests.support.system.debian_machine import ADDRESS, RECIPE, SERVE, DebianMachine, build_package, with_version
 from tests.support.system.new_machines import provide_packages, provide_wheels, python_of
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
@@ -28,7 +28,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 PROJECT = Path(__file__).parents[2]
 NEWER = "99.0"
-SERVE = 'CMD ["sh", "-c", "mkdir /www && hostname >/www/index.html && exec httpd -f -h /www"]'
 
 
 @pytest.fixture(scope="module")
@@ -181,6 +180,7 @@ def test_vagrantfile_is_valid(tmp_path):
         "PYSWARM_NETWORK must be the first three numbers of an IPv4 address, such as 192.168.56",
     ):
         assert message in invalid.stderr
+    assert "PYSWARM_NATIVE must list some of: m1, m2, m3, w1, w2" in validate(PYSWARM_NATIVE="m3, w3").stderr
 
 
 class Machines:

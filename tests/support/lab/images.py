@@ -37,13 +37,16 @@ def load_images(cluster: Cluster, images: Mapping[str, Sequence[str]]) -> None:
             one.result()
 
 
+def import_flags(image: str) -> list[str]:
+    return [f"--change={line}" for line in _lines(image, "changes")]
+
+
 def _load(host: Host, image: str) -> None:
     if not host.native:
         host.run(BUILD, image, timeout=400)
         return
     podman, (archive,) = host.image_program(), build_images(image)
-    changes = [f"--change={line}" for line in _lines(image, "changes")]
-    host.run(*podman, "import", *changes, archive, full_name(image), timeout=400)
+    host.run(*podman, "import", *import_flags(image), archive, full_name(image), timeout=400)
     for name in _lines(image, "names"):
         host.run(*podman, "tag", full_name(image), full_name(name))
 

@@ -26,8 +26,8 @@ _CGROUPS = Path("/sys/fs/cgroup")
 _PIDS = 1000
 _SERVE = "mkdir /www && echo hello > /www/index.html && exec httpd -f -p 80 -h /www"
 _IS_ORDINARY = 'test "$(cat /proc/self/oom_score_adj) $(cut -d" " -f19 /proc/self/stat)" = "0 0"'
-_TAKE_MEMORY = """
-until grep -q 'oom_kill [1-9]' /sys/fs/cgroup/memory.events; do
+TAKE_MEMORY = """
+until grep -q "oom_kill [1-9]" /sys/fs/cgroup/memory.events; do
     dd if=/dev/zero bs=15M count=1 | sleep 9999 &
     sleep 0.1
 done
@@ -95,7 +95,7 @@ def check_upgrade() -> None:
 
 def check_memory() -> None:
     before = own_pids()
-    error = result("hungry", _TAKE_MEMORY)
+    error = result("hungry", TAKE_MEMORY)
     expect("a task that takes all memory is killed", "(OOM)" in error or error, True)
     expect("pyswarm's processes are the same", own_pids(), before)
     findings = api.get("/pyswarm/findings")

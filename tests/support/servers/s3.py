@@ -16,6 +16,8 @@ _INSTALLATION = Path(__file__).parents[3] / ".clients/rclone"
 _ACCESS_KEY = "test-access-key"
 _SECRET_KEY = "test-secret-key"
 AWS_CREDENTIALS = f"[default]\naws_access_key_id = {_ACCESS_KEY}\naws_secret_access_key = {_SECRET_KEY}\n"
+GUIDE_KEYS = {"your-key-id": _ACCESS_KEY, "your-key": _SECRET_KEY}
+"""What to write for the placeholders in the guides."""
 
 
 class Bucket(NamedTuple):

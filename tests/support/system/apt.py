@@ -1,7 +1,6 @@
 """Installs the programs that only the suites run by hand need. The workers of a parallel run take turns."""
 
 import fcntl
-import os
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -9,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 CACHE = Path("/var/cache/pyswarm-images")
+_INSTALL = Path(__file__).parents[3] / "scripts/install-packages"
 
 
 @contextmanager
@@ -20,9 +20,12 @@ def locked(name: str) -> Iterator[None]:
         yield
 
 
-@locked("apt")
 def install(program: str, package: str) -> None:
     """Install the Debian package if the program is missing."""
     if shutil.which(program) is None:
-        command = ["apt-get", "install", "-y", "-qq", "--no-install-recommends", package]
-        subprocess.run(command, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"}, check=True)
+        install_packages(package)
+
+
+@locked("apt")
+def install_packages(*packages: str) -> None:
+    subprocess.run([_INSTALL, "--no-upgrade", *packages], check=True)

@@ -16,6 +16,8 @@ from tests.support.waiting import wait_for
 RECIPE = Path(__file__).parents[3] / "vagrant/pyswarm-machine"
 """The recipe from which `examples/images/build` makes a Debian system with systemd and a Docker Engine."""
 
+SERVE = 'CMD ["sh", "-c", "mkdir /www && hostname >/www/index.html && exec httpd -f -h /www"]'
+"""Makes busybox an image for the Vagrantfile's service."""
 ADDRESS = "192.0.2.1"
 _ONLY_SSHD = ("apt", "dbus", "iproute2", "openssh-server", "procps", "sudo", "systemd-sysv")
 

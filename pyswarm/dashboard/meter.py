@@ -1,4 +1,4 @@
-"""Reads the CPU and memory in use. The nodes measure only while somebody looks at the figures."""
+"""Reads the CPU and memory in use. It asks the nodes only while somebody looks at the figures."""
 
 import asyncio
 from collections.abc import Callable, Mapping

@@ -8,6 +8,7 @@ from playwright.async_api import Page, expect
 from core.clock import SECOND
 from proto.usage_pb2 import UsageHistory, UsagePoint
 from tests.dashboard.dashboards import Dashboard
+from tests.dashboard.layout import check_layout
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -38,5 +39,6 @@ async def test_page_shows_which_release_made_a_service_slow(page: Page, dashboar
     await expect(plot.locator(".mark")).to_have_count(2)
     await expect(page.locator("tbody tr", has_text="20 ms before, 400 ms after")).to_contain_text(MARKUP)
     await check_accessibility(page)
+    await check_layout(page)
     await page.get_by_role("link", name="1 h").click()
     await expect(plot.locator(".mark")).to_have_count(1)

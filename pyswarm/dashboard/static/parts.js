@@ -4,7 +4,7 @@ import { buttons } from "./change.js";
 import { command, withCommands } from "./copy.js";
 import { h } from "./dom.js";
 import { log } from "./log.js";
-import { dayPlot, largePlot, record, smallPlot, timeOfDay } from "./plots.js";
+import { dayPlot, largePlot, record, smallPlot } from "./plots.js";
 
 const UNITS = [
   [86400, "d"],
@@ -45,7 +45,6 @@ export function cell(value) {
   if (value.list) return h("ul", {}, value.list.map((item) => h("li", {}, cell(item))));
   if (value.items) return h("ul", { class: "items" }, value.items.map((item) => h("li", {}, cell(item))));
   if (value.href) return h("a", { href: value.href, title: value.href, target: "_blank", rel: "noreferrer" }, value.text);
-  if (value.clock) return timeOfDay(value.clock);
   if (value.buttons) return buttons(value);
   if (value.moment) return dateAndTime(value.moment);
   if (value.brief) return brief(value);

@@ -64,7 +64,7 @@ export function dayPlot(item, { start, end, marks }) {
 }
 
 /** Return a time (seconds since 1970) in the browser's time zone, such as "Tue 03:15". */
-export function timeOfDay(at) {
+function timeOfDay(at) {
   return new Date(at * 1000).toLocaleString("en-GB", { weekday: "short", hour: "2-digit", minute: "2-digit" });
 }
 

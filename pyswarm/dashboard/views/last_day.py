@@ -8,7 +8,7 @@ from core.limits import MAX_HISTORY_NODES, MAX_HISTORY_SERVICES
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
 from pyswarm.common import api
-from pyswarm.dashboard.views.parts import Column, Context, View, cell, table, unread
+from pyswarm.dashboard.views.parts import Column, Context, View, cell, moment, table, unread
 
 _HOURS = ("1", "6", "24")
 _MINUTE = 60
@@ -97,7 +97,7 @@ def _share_of(disk: str, point: api.UsagePoint) -> float | None:
 def _events_table(context: Context, events: Sequence[_Event], points: _Points) -> View:
     changes = [event.at for event in events if not event.mark["Alert"]]
     columns: list[Column[_Event]] = [
-        Column("Time", lambda event: cell("", clock=event.at)),
+        Column("Time", lambda event: moment(event.at)),
         Column("Response time", lambda event: _comparison(event, changes, points), is_minor=True),
         Column("Event", lambda event: cell(event.mark["Text"], tone="bad" if event.mark["Alert"] else "")),
     ]

@@ -52,7 +52,7 @@ def node_reads(cluster: Cluster, page: Page) -> list[str]:
 
 
 def _shows_last_day(cluster: Cluster, page: Page) -> bool:
-    return page.path[2:] == ("day",) and cluster.may_change("")
+    return page.path[2:] == ("day",) and cluster.is_admin
 
 
 def node_page(context: Context) -> View:
@@ -62,7 +62,7 @@ def node_page(context: Context) -> View:
         return {**missing("node", name), "area": "nodes"}
     buttons = node_buttons(node, has_volumes=bool(volumes_on(cluster, node["ID"])))
     heading: View = {"facts": _facts(node), "actions": buttons if context.has_buttons() else None}
-    if cluster.may_change(""):
+    if cluster.is_admin:
         heading["tabs"] = tabs(context.page, ("node", name), {"": "Tasks", "day": "Last day"})
     return {"title": _name(node), "area": "nodes", "heading": heading, "parts": _parts(context, node["ID"])}
 

@@ -105,6 +105,29 @@ def test_deployer_runs_a_job_and_restores_a_backup(ana: Laptop) -> None:
     assert "shop_web" in ana("stats", "--no-stream")
 
 
+def test_deployer_restarts_during_maintenance_and_finds_the_release_in_the_history(
+    team_cluster: Cluster, ana: Laptop
+) -> None:
+    m1, m2 = team_cluster.host("m1"), team_cluster.host("m2")
+    container = ana("exec", "shop_web", "hostname")
+    ana("maintenance", "on", "--allow", ana.host.address, "shop")
+    assert curl(m1, "http://shop.test/").status == 503
+    ana("restart", "shop", "web")
+    assert ana("exec", "shop_web", "hostname") != container
+    assert curl(m2, "http://shop.test/").status == 503
+    assert ana.host.run("curl", "-fsS", "-H", "Host: shop.test", f"http://{m2.address}/").stdout == b"shop"
+    ana("maintenance", "off", "shop")
+    assert curl(m1, "http://shop.test/").body == "shop"
+
+    def is_recorded() -> bool:
+        curl(m1, "http://shop.test/")
+        history = team_cluster.api("m2").get("/pyswarm/services/shop_web/usage")
+        has_figures = any(point.get("Requests") and point.get("Memory") for point in history["Points"])
+        return has_figures and any("restarts shop_web" in mark["Text"] for mark in history["Marks"])
+
+    wait_for("the history has the requests and the restart", is_recorded, 300)
+
+
 def test_docker_works_through_connect(ana: Laptop) -> None:
     def docker(*words: str) -> tuple[str, ...]:
         return ("connect", "--", "docker", *words)

@@ -9,6 +9,7 @@ from functools import partial
 from random import Random
 
 from core.backoff import Backoff
+from core.errors import NotFound
 from core.model import Notification, Notifier
 from manager.diagnosis.cluster import merged
 from manager.notifications.causes import problems_in
@@ -67,7 +68,8 @@ class Notifications:
         teams = {notifier.spec.team for notifier in self._store.all(Notifier) if not notifier.spec.is_heartbeat}
         self._dampings = {team: self._dampings.get(team) or Damping(time.time_ns()) for team in sorted(teams)}
         for team, damping in self._dampings.items():
-            await self._check_for(team, damping)
+            with suppress(NotFound):  # a service of the team was removed meanwhile; the next check lacks it
+                await self._check_for(team, damping)
 
     async def _findings_for(self, team: str) -> list[Finding]:
         if team:

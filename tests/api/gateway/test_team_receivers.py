@@ -45,3 +45,22 @@ async def test_receiver_needs_a_team_that_all_managers_can_store(gateway, cluste
         assert "there is no team" in (await pyswarm.run(*add, "--team=shops")).stderr
         await cluster.write(lambda tx: tx.change(cluster.cluster, level=LEVEL_0_4))
         assert "version 0.5 on all managers" in (await pyswarm.run(*add, "--team=shop")).stderr
+
+
+async def test_service_that_is_removed_during_a_check_stops_no_messages(gateway, cluster, pyswarm, monkeypatch) -> None:
+    monkeypatch.setattr(damping, "OTHER_DELAY", 0)
+    with web_hook() as receiver:
+        for team in ("blog", "shop"):
+            await pyswarm("team", "update", team, "--max-tasks=1", "--allow=network:bridge")
+            await pyswarm("service", "create", "-d", "--no-resolve-image", f"--name={team}_web", "busybox")
+            await pyswarm("notify", "add", f"--team={team}", team, receiver.url)
+    read_statuses = cluster.control.service_statuses
+
+    async def read_after_removal(filters):
+        if cluster.store.service_by_name("blog_web"):
+            await cluster.control.remove_service("blog_web")
+        return await read_statuses(filters)
+
+    monkeypatch.setattr(cluster.control, "service_statuses", read_after_removal)
+    await Notifications(cluster).check()
+    assert [alert.title for alert in cluster.store.named(Notifier, "shop").alerts] == ["team shop (quota)"]

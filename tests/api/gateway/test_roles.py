@@ -12,6 +12,7 @@ from yarl import URL
 
 from core.model import LogLine, Secret, Service, User
 from core.settings.teams import Access
+from manager.routing.settings import router_of
 from manager.state.store import STORED
 from pyswarm.daemon.access.roles import ROLES
 from pyswarm.daemon.api import endpoints
@@ -312,3 +313,16 @@ async def test_docker_lists_and_inspects_the_objects_of_the_team(gateway: Runnin
     names = ("shop_web", "shop_web-data", "shop_web-net", "shop_web-key")
     assert len(json.loads((await ana(*docker, "inspect", *names)).stdout)) == len(names)
     assert "no such object" in (await ana.run(*docker, "inspect", f"blog_{MARKER}")).stderr.lower()
+
+
+@pytest.mark.usefixtures("stacks")
+async def test_deployer_restarts_and_closes_only_its_own_stack(gateway: RunningGateway, pyswarm) -> None:
+    session = await gateway.session(await gateway.add_user("ana", "deployer:shop", "viewer:blog"))
+    restart = {"Restart": True, "Restarted": [f"blog_{MARKER}"]}
+    for action, body in {"releases": restart, "maintenance-on": {}, "maintenance-off": {}, "policy": {}}.items():
+        assert (await call(session, "POST", f"/pyswarm/stacks/blog/{action}", body))[0] == 403, action
+    status, text = await call(session, "POST", "/pyswarm/stacks/shop/releases", restart)
+    assert (status, "stack shop has no service" in text) == (404, True)
+    await pyswarm("service", "update", "--detach", "--route-add=shop.test:80", "shop_web")
+    assert (await call(session, "POST", "/pyswarm/stacks/shop/maintenance-on", {}))[0] == 204
+    assert [item.stack for item in router_of(gateway.cluster.store).maintenance] == ["shop"]

@@ -22,7 +22,7 @@ def streams_with(*frames: StreamFrame) -> TeamStreams:
 
     stream = Stream(SimpleNamespace(read=read))
     streams = SimpleNamespace(open=lambda node_id, request: nullcontext(stream))
-    view = SimpleNamespace(service=lambda service_id: service_id == "own")
+    view = SimpleNamespace(service={"own": object()}.get)
     return TeamStreams(SimpleNamespace(streams=lambda: streams), SimpleNamespace(visible=SimpleNamespace(view=view)))
 
 
@@ -49,7 +49,14 @@ async def test_filtered_stream_is_read_only() -> None:
             await stream.send_data(b"input")
 
 
-async def test_other_kinds_of_streams_are_refused() -> None:
+async def test_history_of_an_own_service_passes() -> None:
+    frame = StreamFrame(data=b"points")
+    async with streams_with(frame).open("n1", StreamRequest(usage_history={"id": "own"})) as stream:
+        assert await stream.receive() == frame
+
+
+@pytest.mark.parametrize("kind", [{"audit": {}}, {"usage_minute": {}}, {"usage_history": {"id": "foreign"}}])
+async def test_other_streams_are_refused(kind: dict) -> None:
     with pytest.raises(PermissionDenied):
-        async with streams_with().open("n1", StreamRequest(audit={})):
+        async with streams_with().open("n1", StreamRequest(**kind)):
             pass

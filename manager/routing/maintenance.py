@@ -13,6 +13,9 @@ from manager.queries.releases import services_of
 from manager.routing.settings import change_router, outdated_routers, router_of
 from manager.state.store import Transaction, View
 
+MAX_NETWORKS = 5_000
+"""Of all stacks together, because they share one stored object."""
+
 
 def maintenance_of(view: View, service: Service) -> Maintenance | None:
     stack = service.spec.labels.get(STACK)
@@ -29,9 +32,12 @@ def start_maintenance(tx: Transaction, stack: str, allow: Sequence[str], by: str
         )
     if nodes := outdated_routers(tx, LEVEL_0_5):
         raise FailedPrecondition(f"the router on {nodes} would ignore the maintenance: update pyswarm there")
+    others = _of_other_stacks(tx, stack)
+    if len(networks) + sum(len(item.allow) for item in others) > MAX_NETWORKS:
+        raise FailedPrecondition(f"all stacks in maintenance can allow {MAX_NETWORKS} networks together: allow fewer")
     earlier = maintenance_of(tx, services[0])
     started = Maintenance(stack, networks, by, earlier.started_at if earlier else now)
-    _store(tx, [*_of_other_stacks(tx, stack), started])
+    _store(tx, [*others, started])
 
 
 def end_maintenance(tx: Transaction, stack: str) -> None:

@@ -19,7 +19,7 @@ from core.model.router_messages import (
     RouterState,
     RouteServer,
 )
-from core.model.routes import Route
+from core.model.routes import Maintenance, Route
 from tests.support.data.passwords import BCRYPT
 from tests.support.servers.haproxy import PATH
 from worker.router import certificates, config, folder
@@ -90,6 +90,7 @@ STATES = st.builds(
             st.integers(-5, 105),
             USERS,
             FALLBACKS,
+            st.none() | st.builds(Maintenance, texts("shop"), NETWORKS),
         )
     ),
     certificates=tuples(st.builds(RouteCertificate, texts("id"), tuples(HOSTS), PEMS.map(str.encode))),
@@ -103,7 +104,7 @@ ENTRY = (
     rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: {BACKEND}"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"
     rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?\|[0-9a-f]*"
-    rf"\|({BACKEND})?"
+    rf"\|({BACKEND})?\|[0-9a-f]*"
 )
 
 

@@ -11,6 +11,7 @@ from pyswarm.daemon.api.audited_calls import call_of
 from pyswarm.daemon.api.endpoints import ROUTES
 
 WITHOUT_CHANGE = {
+    "/pyswarm/stacks/{stack}/policy",
     *(f"/pyswarm/{path}" for path in ("login", "recovery/plan", "certificates/root", "builds/local", "hazards")),
     *(f"/pyswarm/{noun}/check" for noun in ("services", "networks", "routes")),
     *(f"/pyswarm/services/{word}" for word in ("dry-run", "volumes")),

@@ -126,11 +126,11 @@ async def test_former_leader_keeps_the_counters_of_routes_and_only_the_leader_sa
         return {name.removesuffix(labels).removeprefix("swarm_route_"): found[name] for name in found if labels in name}
 
     names = ("requests", "client_errors", "server_errors", "failed_connections", "response_seconds")
-    assert await of_route() == {f"{name}_total": 0 for name in names} | {"up": 1}
+    assert await of_route() == {f"{name}_total": 0 for name in names} | {"up": 1, "maintenance": 0}
     manager.traffic.add("id-w1", RouterTraffic((RouteTraffic("web", SHOP.key, False, 10, 1, 2, 3, SECOND // 2),)), 0)
     counters = {f"{name}_total": value for name, value in zip(names, (10, 1, 2, 3, 5), strict=True)}
     await world.add_certificate(SHOP.host, chain=b"")
-    assert await of_route() == counters | {"up": 0}
+    assert await of_route() == counters | {"up": 0, "maintenance": 0}
     manager.is_leader = False
     assert await of_route() == counters
 

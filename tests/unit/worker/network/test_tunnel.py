@@ -79,7 +79,7 @@ def test_device_outside_the_tunnel_is_replaced() -> None:
     wanted, name = plan(known(encrypted(1, OWN)), HERE), device_name(network_id(1))
     outside = wanted._replace(devices={name: wanted.devices[name]._replace(is_encrypted=False)})
     delete, add, _ = commands(outside, wanted, "UNDERLAY").links
-    assert (delete, add.split()[5]) == (f"link delete {name}", "UNDERLAY")
+    assert (delete, add.split()[7]) == (f"link delete {name}", "UNDERLAY")
 
 
 @pytest.mark.parametrize(

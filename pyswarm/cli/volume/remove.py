@@ -1,5 +1,6 @@
 """`volume rm`."""
 
+import time
 from collections.abc import Iterator
 from functools import partial
 
@@ -16,6 +17,8 @@ from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import fail_if
 from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import resolve_node
+from pyswarm.client.progress.report import STATES
+from pyswarm.client.retry import INTERVAL
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
@@ -38,6 +41,9 @@ def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy:
         before = find_volume(client, name)
         node_ref = resolve_node(client, node)
         body = {"Node": node_ref, "Copy": copy}
+        while not copy and _awaits_a_stop(client, name):
+            print_once(f"Waiting until the last task with {name} has stopped")
+            time.sleep(INTERVAL)
         check_change(client, {"Volumes": [{"Name": name, "Action": "remove", "Body": body}]}, print_once)
         client.delete(path_to(VOLUMES, name), {"force": force, "node": node_ref, "copy": copy})
         wait_for_volume(client, name, partial(removal_report, name))
@@ -47,6 +53,17 @@ def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy:
             print_text("\n".join([f"Removed {name}.", *(_kept(client, before) if before else ())]))
 
     fail_if(for_each(names, delete))
+
+
+def _awaits_a_stop(client: Client, name: str) -> bool:
+    """Return whether no service mounts the volume, but a task that does is still stopping on its ready home."""
+    volume = find_volume(client, name)
+    if volume is None or volume["Services"] or volume["NodeState"] != "ready":
+        return False
+    tasks = client.get("/tasks", {"filters": {"node": [volume["NodeID"]]}})
+    stopping = (task for task in tasks if task["Status"]["State"] in STATES and task["DesiredState"] not in STATES)
+    mounts = (mount for task in stopping for mount in task["Spec"].get("ContainerSpec", {}).get("Mounts") or ())
+    return any(mount.get("Source") == name for mount in mounts)
 
 
 def _kept(client: Client, volume: api.Volume) -> Iterator[str]:

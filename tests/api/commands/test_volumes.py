@@ -256,6 +256,23 @@ async def test_ttl_is_shown_and_removes_a_new_stack_with_its_volume(pyswarm, nod
     assert (cluster.services, nodes.volume, cluster.store.network_by_name("shop_default")) == ({}, None, None)
 
 
+async def test_rm_waits_for_the_task_of_a_removed_service(pyswarm, cluster, nodes):
+    cluster.agents.stops_tasks = False
+    await pyswarm("service", "rm", *cluster.services)
+    before = cluster.read_barriers
+    removal = asyncio.create_task(pyswarm("volume", "rm", "shop_data"))
+    await eventually("it has asked repeatedly", lambda: removal.done() or cluster.read_barriers > before + 15)
+    assert not removal.done()
+    cluster.agents.stops_tasks = True
+    await cluster.add_node("w9")  # any change lets the agents report
+
+    while not removal.done():
+        await nodes.follow_orders(1)
+        await asyncio.sleep(0.05)
+    assert "Waiting until the last task" in removal.result().stderr
+    assert nodes.volume is None
+
+
 async def test_forced_rm_names_the_node_that_keeps_its_data(pyswarm, nodes):
     await pyswarm("stack", "rm", "shop")
     await nodes.set_state("w1", NodeState.DOWN)

@@ -50,7 +50,7 @@ from manager.state.replicator import Replicator
 from manager.state.store import Commit, Store, Transaction
 from manager.state.store.level import level_of
 from manager.streams.logbroker import LogBroker
-from manager.streams.node_streams import Streams
+from manager.streams.node_streams import OPEN_SECONDS, Streams
 from manager.workloads.autoscaler.readings import Readings
 from manager.workloads.autoscaler.sampler import UsageSampler
 from proto import access_pb2
@@ -118,7 +118,9 @@ class Manager:
         self._router_images = RouterImageMaker(self.store, replicator, clock, downloader) if downloader else None
         self._local_control = self._new_control(clock)
         self.control = RoutedControl(self._local_control, self._raft, credentials)
-        self.streams = Streams(self.store, self.control.invite_node, config.addr)
+        self.streams = Streams(
+            self.store, self.control.invite_node, config.addr, OPEN_SECONDS * credentials.timeout_factor
+        )
         self._sampler = UsageSampler(self.store, self.streams.open, clock, self._readings)
         self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id)
         self._roles = RoleManager(self.store, replicator, self._raft, self._dispatcher.is_worker)

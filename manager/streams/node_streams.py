@@ -18,6 +18,7 @@ from manager.state.store import Commit, Store
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.streams_pb2_grpc import StreamsServicer
 
+OPEN_SECONDS = 10.0
 _TICKET_BYTES = 32
 _TICKET_SECONDS = 10.0
 """A node must send the ticket from its invitation within this time after the start of its call."""
@@ -79,7 +80,7 @@ class Streams(StreamsServicer):
     A node's streams raise Unavailable as soon as `store` shows that the node is down or removed.
     """
 
-    def __init__(self, store: Store, invite: Invite, addr: str, open_seconds: float = 10.0) -> None:
+    def __init__(self, store: Store, invite: Invite, addr: str, open_seconds: float = OPEN_SECONDS) -> None:
         self._store = store
         self._invite = invite
         self._addr = addr
@@ -122,6 +123,7 @@ class Streams(StreamsServicer):
                 first = await anext(request_iterator, StreamFrame())
         except TimeoutError:
             raise DeadlineExceeded(f"no ticket arrived within {_TICKET_SECONDS:g} s") from None
+        await context.send_initial_metadata(())  # after a cancelled first write, gRPC would send it twice, and fail
         invited = self._invited.get(first.ticket.id)
         if (
             invited is None

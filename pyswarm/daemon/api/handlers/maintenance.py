@@ -20,19 +20,19 @@ _POLL = 0.1
 
 async def start(request: web.Request) -> web.Response:
     """Let the stack's routes respond with 503, except to the networks in `Allow`. Wait until the routers do so."""
+    cluster = control(request)
     fields = Fields(await read_body(request))
     allow = list(fields.texts("Allow"))
     fields.refuse_others()
-    return await _change(request, enabled=True, allow=allow)
+    return await _change(request, cluster, enabled=True, allow=allow)
 
 
 async def end(request: web.Request) -> web.Response:
     """End the maintenance of the stack's routes. Wait until the routers have ended it."""
-    return await _change(request, enabled=False, allow=[])
+    return await _change(request, control(request), enabled=False, allow=[])
 
 
-async def _change(request: web.Request, enabled: bool, allow: list[str]) -> web.Response:
-    cluster = control(request)
+async def _change(request: web.Request, cluster: ControlApi, enabled: bool, allow: list[str]) -> web.Response:
     stack = request.match_info["stack"]
     await cluster.set_maintenance(stack, enabled, allow, author(request))
     await _wait_for_routers(cluster, stack)

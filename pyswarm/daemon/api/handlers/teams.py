@@ -2,6 +2,7 @@
 
 from aiohttp import web
 
+from core.errors import InvalidArgument
 from core.model import Team
 from core.settings.teams import is_own
 from manager.queries.teams import team_of
@@ -42,14 +43,16 @@ async def review(request: web.Request) -> web.Response:
     `DefaultLimits`. With the parameter `intent`, such as `deploy`, refusals get a line in the audit trail.
     """
     stack = request.match_info["stack"]
-    fields = Fields(await read_body(request))
     view, _ = await control(request).read_state()
-    team = team_of(view, stack)
-    if team is None:
-        return json_response(api.PolicyReview(Team="", Refusals=[], DefaultLimits={}))
+    fields = Fields(await read_body(request))
     services = [read_service_spec(item) for item in fields.items("Services")]
     networks = [read_network_spec(item) for item in fields.items("Networks")]
     fields.refuse_others()
+    if not services:
+        raise InvalidArgument("send the spec of at least one service, in Services")
+    team = team_of(view, stack)
+    if team is None:
+        return json_response(api.PolicyReview(Team="", Refusals=[], DefaultLimits={}))
     refusals = [show_objection(item) for item in objections(view, team, stack, services, networks)]
     if refusals and "intent" in request.query:
         record(request, 403)

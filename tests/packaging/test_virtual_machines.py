@@ -156,7 +156,7 @@ def test_encrypted_network_hides_what_a_plain_one_shows(machines, reader) -> Non
     ):
         for alias, is_readable in (("a", False), ("b", True)):
             with machines.captured() as capture:
-                assert text in reader.do(f"pyswarm exec client wget -qO- -T 120 http://{alias}")
+                assert text in reader.do(f"pyswarm exec client wget -qO- http://{alias}")
             assert bool(capture.count(text.encode())) == is_readable
 
 

@@ -29,7 +29,7 @@ SELECT minute, point FROM minutes CROSS JOIN points USING (minute) WHERE id = ?
 
 
 class UsageDatabase:
-    """Its methods raise Unavailable if the file cannot be used."""
+    """Stores and reads the points of one day. The methods raise Unavailable if the file cannot be used."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

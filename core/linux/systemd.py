@@ -16,20 +16,21 @@ _DAEMON_UNIT = "pyswarm.service"
 _RELAY_WEIGHT = 500
 """A container has 100."""
 _RELAY_MEMORY = 32 * 2**20
+_ROUTER_MEMORY = 64 * 2**20
 _TIMEOUT = 10.0
 
 log = logger("node")
 
 
 def reserve_daemon_memory() -> None:
-    """Raise `MemoryMin` of the slice to that of the daemon and the relay together, if this process is in the unit.
+    """Raise `MemoryMin` of the slice to the sum for the daemon, the relay and the router, if this process is in the unit.
 
     The kernel keeps no more memory for a unit than for its slice.
     """
     if _unit_of("self") != _DAEMON_UNIT:
         return
     with suppress(OSError, ValueError):  # the memory controller is off, or the minimum is "max"
-        needed = _memory_min(_CGROUPS / _SLICE / _DAEMON_UNIT) + _RELAY_MEMORY
+        needed = _memory_min(_CGROUPS / _SLICE / _DAEMON_UNIT) + _RELAY_MEMORY + _ROUTER_MEMORY
         if _memory_min(_CGROUPS / _SLICE) < needed:
             _set_properties(_SLICE, f"MemoryMin={needed}")
 
@@ -41,14 +42,37 @@ def reserve_for_relay(pid: int) -> None:
         _set_properties(unit, f"CPUWeight={_RELAY_WEIGHT}", f"IOWeight={_RELAY_WEIGHT}", f"MemoryMin={_RELAY_MEMORY}")
 
 
+def reserve_for_router(pid: int, container_id: str) -> None:
+    """Set the minimum memory of the router's container.
+
+    Otherwise, a host without free memory keeps evicting HAProxy's code, until HAProxy's watchdog aborts it.
+    """
+    group = _group_of(str(pid))
+    if container_id not in group.name:
+        return
+    if unit := _unit_of(str(pid)):
+        _set_properties(unit, f"MemoryMin={_ROUTER_MEMORY}")
+        return
+    with suppress(OSError, ValueError):  # as above
+        for level in (group, *group.parents[:-1]):
+            if _memory_min(_CGROUPS / level) < _ROUTER_MEMORY:
+                (_CGROUPS / level / "memory.min").write_text(str(_ROUTER_MEMORY))
+
+
 def _unit_of(process: str) -> str:
     """Return the name of the process's unit if that is directly in system.slice; otherwise, an empty text."""
-    prefix = f"0::/{_SLICE}/"
+    group = _group_of(process)
+    return group.name if group.parent == Path(_SLICE) else ""
+
+
+def _group_of(process: str) -> Path:
+    """Return the process's cgroup, relative to the root. It is empty without cgroup v2, or if the process has ended."""
+    prefix = "0::/"
     with suppress(OSError):
         groups = (_PROCESSES / process / "cgroup").read_text().strip()
         if groups.startswith(prefix):
-            return groups.removeprefix(prefix)
-    return ""
+            return Path(groups.removeprefix(prefix))
+    return Path()
 
 
 def _memory_min(group: Path) -> int:

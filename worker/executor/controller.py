@@ -12,6 +12,7 @@ from typing import Any
 from core.clock import SECOND
 from core.docker.images import engine_name
 from core.linux.priority import protect_from_oom_killer
+from core.linux.systemd import reserve_for_router
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
 from core.settings import kills
@@ -157,8 +158,9 @@ class ContainerController:
         if self._observed.container is None and not container.ended.done():  # an earlier daemon has started it
             status = self._task.status
             self._observed = Observed(status.container, status.ports, readiness=status.readiness)
-        if is_router(self._task) and self._observed.container is not None:
-            protect_from_oom_killer(self._observed.container.pid)
+        if is_router(self._task) and (router := self._observed.container) is not None:
+            protect_from_oom_killer(router.pid)
+            await asyncio.to_thread(reserve_for_router, router.pid, router.container_id)
         watching = asyncio.create_task(self._watch_ports())
         try:
             with await self._sockets_checked(container):

@@ -73,7 +73,8 @@ def check_settings() -> None:
     expect("the CPU weights", [setting(pid, "cpu.weight") for pid in (daemon, relay)], [500, 500])
     expect("the router's weight is above a task's", setting(router[0], "cpu.weight") > 100, True)
     expect("the minimum memory", [setting(pid, "memory.min") for pid in (daemon, relay)], [128 * MIB, 32 * MIB])
-    expect("that of the slice", int((_CGROUPS / "system.slice/memory.min").read_text()), 160 * MIB)
+    expect("that of the slice", int((_CGROUPS / "system.slice/memory.min").read_text()), 224 * MIB)
+    expect("that of the router", [setting(router[0], name) for name in ("memory.min", "../memory.min")], [64 * MIB] * 2)
 
 
 def check_upgrade() -> None:

@@ -67,7 +67,7 @@ def test_minimum_of_the_slice_is_raised_but_never_lowered(tmp_path, calls, prese
     write(tmp_path / "system.slice/memory.min", present)
     write(tmp_path / "system.slice/pyswarm.service/memory.min", 128 * MIB)
     systemd.reserve_daemon_memory()
-    assert calls.read_text() == f"set-property --runtime system.slice MemoryMin={160 * MIB}\n" * is_raised
+    assert calls.read_text() == f"set-property --runtime system.slice MemoryMin={224 * MIB}\n" * is_raised
 
 
 @pytest.mark.parametrize(
@@ -83,6 +83,22 @@ def test_only_a_scope_of_the_relay_itself_is_changed(tmp_path, calls, group, is_
     systemd.reserve_for_relay(7)
     assert ("run-r1.scope CPUWeight=500" in calls.read_text()) == is_changed
     assert len(calls.read_text().splitlines()) == is_changed
+
+
+@pytest.mark.parametrize(("unit", "is_changed"), [("docker-c0ffee.scope", True), ("ssh.service", False)])
+def test_only_the_scope_of_the_router_gets_its_minimum(tmp_path, calls, unit, is_changed):
+    write(tmp_path / "7/cgroup", f"0::/system.slice/{unit}")
+    systemd.reserve_for_router(7, "c0ffee")
+    assert calls.read_text() == f"set-property --runtime {unit} MemoryMin={64 * MIB}\n" * is_changed
+
+
+@pytest.mark.parametrize(("before", "after"), [(0, 64 * MIB), (512 * MIB, 512 * MIB)])
+def test_router_without_a_scope_also_raises_the_minimum_of_its_parent(tmp_path, calls, before, after):
+    write(tmp_path / "7/cgroup", "0::/pyswarm/c0ffee")
+    own = write(tmp_path / "pyswarm/c0ffee/memory.min", 0)
+    parent = write(tmp_path / "pyswarm/memory.min", before)
+    systemd.reserve_for_router(7, "c0ffee")
+    assert (int(own.read_text()), int(parent.read_text()), calls.read_text()) == (64 * MIB, after, "")
 
 
 @pytest.mark.parametrize(("before", "after"), [("max", 8000), (50, 50)])

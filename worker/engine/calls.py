@@ -48,8 +48,9 @@ def ignoring(status: HTTPStatus) -> Iterator[None]:
 class Engine:
     """Uses the engine's newest API version. Create it on the event loop. Calls may raise EngineGone or EngineError."""
 
-    def __init__(self, url: str = DEFAULT_URL) -> None:
+    def __init__(self, url: str = DEFAULT_URL, timeout_factor: int = 1) -> None:
         self.url = url
+        self._timeout_factor = timeout_factor
         self._client = EngineClient(url, before_connect=self._refuse_activation)
         self._socket = EngineSocket(url)
         self._has_answered = False
@@ -63,7 +64,7 @@ class Engine:
 
     async def info(self) -> Object:
         try:
-            async with asyncio.timeout(_INFO_TIMEOUT):
+            async with asyncio.timeout(self._timeout_factor * _INFO_TIMEOUT):
                 return await self._object("/info")
         except TimeoutError as error:
             raise self._no_response(error) from error

@@ -30,6 +30,8 @@ class BackendSettings:
     """Resources that the user has declared for this node."""
     cgroup_parent: str = "/pyswarm"
     """The cgroup below which a backend without an engine puts its containers."""
+    timeout_factor: int = 1
+    """Multiplies the time in which an engine must describe itself."""
 
 
 class Backend(Protocol):

@@ -36,6 +36,7 @@ def backend_of(config: DaemonConfig, state: StateDir, cluster_id: str, node_id: 
         state.builds / BUILD_TIMES,
         config.generic_resources,
         config.cgroup_parent,
+        config.timeout_factor,
     )
     return open_backend(config.executor, settings)
 

@@ -25,7 +25,7 @@ _TRIAL_SECONDS = 60
 class DockerBackend:
     def __init__(self, settings: BackendSettings) -> None:
         self._generic_resources = settings.generic_resources
-        self._engine = engine = Engine(settings.url)
+        self._engine = engine = Engine(settings.url, settings.timeout_factor)
         self.containers = DockerContainers(engine, settings.cluster_id, settings.node_id)
         self.execs = DockerExecs(engine)
         self.images = DockerImages(engine, settings.pull_records, settings.build_records)

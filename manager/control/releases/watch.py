@@ -89,6 +89,8 @@ class Watches:
             return False
         if any(verdict.progress is Progress.RETIRING for verdict in verdicts.values()):
             return False
+        if any(item.is_removed_last and tx.service_by_name(item.name) is None for item in release.services):
+            return False  # the old service of a rename is gone, so a revert would leave its routes without tasks
         changed = [tx.service_by_name(item.name) for item in changed_services(release) if item.action != Action.REMOVE]
         if not all(has_mark(release, service) for service in changed):
             return False  # a revert would undo what a user has done since the watch

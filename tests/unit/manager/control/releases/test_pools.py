@@ -58,3 +58,17 @@ def test_watch_is_not_repeated_after_a_user_has_changed_the_service():
     site = after_first_watch(PooledSite())
     site.update(site.named("api").id, replace(app("api", "api:3"), labels=site.named("api").spec.labels))
     assert not site.finish(2).watch.repeated_at
+
+
+def test_failed_release_just_after_a_rename_leaves_the_route_its_tasks():
+    site = PooledSite()
+    site.deploy(app("web", "slow:3", host="shop.test", port=8080), app("api", "api:1"))
+    renamed = app("site", "web:2", host="shop.test", port=8080)
+    site.send(renamed, app("api", "api:2"), prune=True)
+    while site.named("web") is not None:
+        site.run(1)
+    site.run(5)
+    site.seen.clear()
+    assert site.deploy(renamed, app("api", "fails:0"), prune=True).state == State.REVERTED
+    assert all(of_route and of_port for of_route, of_port in site.seen)
+    assert site.of_route() == ["web:2"]

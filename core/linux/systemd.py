@@ -23,7 +23,7 @@ log = logger("node")
 
 
 def reserve_daemon_memory() -> None:
-    """Raise `MemoryMin` of the slice to the sum for the daemon, the relay and the router, if this process is in the unit.
+    """Raise `MemoryMin` of the slice to that of daemon, relay and router together, if this process is in the unit.
 
     The kernel keeps no more memory for a unit than for its slice.
     """

@@ -122,6 +122,18 @@ async def test_api_version_is_negotiated_again_after_the_engine_was_replaced(eng
             assert await engine.api_version() == tuple(map(int, version.split(".")))
 
 
+async def test_timeout_factor_lets_a_slow_engine_describe_itself(engine, listener, monkeypatch):
+    monkeypatch.setattr("worker.engine.calls._INFO_TIMEOUT", 0.01)
+    patient = Engine(engine.url, timeout_factor=10_000)
+    waiting = asyncio.create_task(patient.info())
+    for _ in range(2):
+        with pytest.raises(EngineGone):
+            await engine.info()
+    async with SimulatedEngine().serve(listener):
+        assert await waiting == {"ApiVersion": "1.41"}
+    await patient.close()
+
+
 async def test_streams_have_no_time_limit(engine, listener, monkeypatch):
     limits = []
     request = ClientSession.request

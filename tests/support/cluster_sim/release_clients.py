@@ -41,6 +41,7 @@ class ClientRules:
         self._ports = IngressTable(store, store.index)
         self._networks = NetworkTable(store, store.index)
         self.served: Served = {}
+        self.wants_maintenance = False
         self.may_remove = False
         """Whether users remove the stack. Until then, each of its states has the route and the port."""
         store.watch(self._read)
@@ -65,6 +66,7 @@ class ClientRules:
         for message in self._routes.messages_since(-1):
             for service in message.router_change.services:
                 if any(route.host == HOST for route in service.routes):
+                    assert service.HasField("maintenance") == self.wants_maintenance, "the maintenance has changed"
                     task_ids[ROUTE] += [server.task_id for server in service.servers]
         for port in self._ports.state().ports:
             if port.published_port == PUBLISHED_PORT:
@@ -134,7 +136,8 @@ class ClientRules:
         assert service.canary is None, f"the old task {task.id} stops during a switch"
         others = self._store.tasks_of_slot(service.id, task.slot)
         is_surplus = any(is_live(other) and other.status.state is TaskState.RUNNING for other in others)
-        is_current = task.spec.container == service.spec.task.container
+        wanted = service.spec.task
+        is_current = (task.spec.container, task.spec.force_update) == (wanted.container, wanted.force_update)
         assert is_surplus or not is_current, f"{task.id} is restarted, although it has the version of its service"
 
 

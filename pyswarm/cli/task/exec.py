@@ -12,6 +12,7 @@ from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import ENV, ENV_FILE
 from pyswarm.cli.parsing.short_names import full_name
+from pyswarm.cli.task.standard_input import has_unread_input
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
 from pyswarm.client.connection import ApiPath, Client, path_to, running_tasks_path
 from pyswarm.client.default_shell import SHELL
@@ -34,7 +35,7 @@ _PAUSE = 0.05
 )
 @click.argument("target", shell_complete=complete_services)
 @click.argument("arguments", metavar="[COMMAND] [ARG...]", nargs=-1, type=click.UNPROCESSED)
-@click.option("-i", "--interactive", is_flag=True, help="Pass standard input to the command.")
+@click.option("-i", "-T", "--interactive", is_flag=True, help="Pass standard input to the command (Compose's -T).")
 @click.option("-t", "--tty", is_flag=True, help="Give the command a terminal.")
 @click.option("-d", "--detach", is_flag=True, help="Do not wait for the command.")
 @click.option("-e", "--env", multiple=True, type=ENV, help="Set environment variables, like KEY=VALUE.")
@@ -68,7 +69,10 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
     if not attached:
         client.post(f"/exec/{exec_id}/start", {"Detach": True, "Tty": given["tty"]})
         return 0
-    return _run(client, exec_id, given["tty"], given["interactive"])
+    exit_code = _run(client, exec_id, given["tty"], given["interactive"])
+    if not given["interactive"] and has_unread_input():
+        click.echo("WARNING: the command did not get standard input. To pass it, add -i", err=True)
+    return exit_code
 
 
 def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool) -> int:

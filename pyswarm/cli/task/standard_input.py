@@ -1,9 +1,11 @@
 """Sends this process's standard input to a command in a container."""
 
 import errno
+import fcntl
 import os
 import select
 import socket
+import termios
 import threading
 from contextlib import suppress
 
@@ -53,6 +55,14 @@ class InputSender:
             self._failure = error
             self._writer.shutdown(socket.SHUT_RDWR)
             raise
+
+
+def has_unread_input() -> bool:
+    """Return whether standard input is a file or pipe with data. Nothing is read."""
+    try:
+        return not os.isatty(STDIN) and any(fcntl.ioctl(STDIN, termios.FIONREAD, bytes(4)))
+    except OSError:  # it is closed, or a device such as /dev/null
+        return False
 
 
 def _read() -> bytes:

@@ -77,6 +77,9 @@ async def test_other_commands_reach_the_container(docker, w1: RemoteNode, tmp_pa
 async def test_pyswarm_exec_does_the_same(pyswarm, docker, w1: RemoteNode):
     text = "".join(f"line {number}\n" for number in range(50_000))
     assert (await pyswarm("exec", "-i", "web", "cat", stdin=text)).stdout == text
+    assert (await pyswarm("exec", "-T", "web", "cat", stdin="rows")).stdout == "rows"
+    assert "add -i" in (await pyswarm("exec", "web", "cat", stdin="rows")).stderr
+    assert not (await pyswarm("exec", "web", "cat")).stderr
     failed = await pyswarm.run("exec", "-e", "A=out", "web.1", "sh", "-c", "echo $A; echo err >&2; exit 7")
     assert (failed.exit, failed.stdout, failed.stderr) == (7, "out\n", "err\n")
     assert (await pyswarm.run("exec", "web", stdin="echo $0; exit 4")).exit == 4, (

@@ -38,6 +38,7 @@ async def test_page_shows_which_release_made_a_service_slow(page: Page, dashboar
     await expect(plot).to_contain_text("max. 400 ms")
     await expect(plot.locator(".mark")).to_have_count(2)
     await expect(page.locator("tbody tr", has_text="20 ms before, 400 ms after")).to_contain_text(MARKUP)
+    await expect(page.locator(".bad", has_text="400 ms after")).to_be_visible()
     await check_accessibility(page)
     await check_layout(page)
     await page.get_by_role("link", name="1 h").click()

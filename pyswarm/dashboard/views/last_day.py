@@ -8,12 +8,14 @@ from core.limits import MAX_HISTORY_NODES, MAX_HISTORY_SERVICES
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
 from pyswarm.common import api
-from pyswarm.dashboard.views.parts import Column, Context, View, cell, moment, table, unread
+from pyswarm.dashboard.views.parts import Cell, Column, Context, View, cell, moment, table, unread
 
 _HOURS = ("1", "6", "24")
 _MINUTE = 60
 _COMPARED = 10 * _MINUTE
 """The longest time in seconds, before and after a change, whose response times are compared."""
+_NOISE = 0.02
+"""Response times differ by so many seconds without a cause."""
 _NOTHING = (
     "Nothing is recorded yet. The first point takes two minutes. A cluster with "
     f"more than {MAX_HISTORY_NODES} nodes or {MAX_HISTORY_SERVICES:,} services records nothing: use Prometheus."
@@ -105,14 +107,18 @@ def _events_table(context: Context, events: Sequence[_Event], points: _Points) -
     return table(context.page, columns, events[::-1], lambda event: str(event.number), title=title, empty=empty)
 
 
-def _comparison(event: _Event, changes: Sequence[float], points: _Points) -> str:
+def _comparison(event: _Event, changes: Sequence[float], points: _Points) -> Cell:
     """Return the mean response times before and after a change, as far as the neighbouring `changes`."""
     if event.mark["Alert"]:
         return ""
     start = max([event.at - _COMPARED, *(at for at in changes if at < event.at)])
     end = min([event.at + _COMPARED, *(at for at in changes if at > event.at)])
-    means = {"before": _mean_latency(points, start, event.at), "after": _mean_latency(points, event.at, end)}
-    return ", ".join(f"{1000 * mean:,.0f} ms {word}" for word, mean in means.items() if mean is not None)
+    before = _mean_latency(points, start, event.at)
+    after = _mean_latency(points, event.at, end)
+    means = {"before": before, "after": after}
+    text = ", ".join(f"{1000 * mean:,.0f} ms {word}" for word, mean in means.items() if mean is not None)
+    is_slower = before is not None and after is not None and after > 2 * before + _NOISE
+    return cell(text, tone="bad" if is_slower else "")
 
 
 def _mean_latency(points: _Points, start: float, end: float) -> float | None:

@@ -22,9 +22,13 @@ _MAX_LINKS = 3
 _DAY = 86400
 
 
+def has_routes(service: api.Service) -> bool:
+    return any(label.startswith(PREFIX) for label in service["Spec"].get("Labels") or ())
+
+
 def route_reads(services: Iterable[api.Service], with_traffic: bool) -> list[str]:
     """Return the paths of the API calls about routes, if one of the services has routes."""
-    if not any(label.startswith(PREFIX) for service in services for label in service["Spec"].get("Labels") or ()):
+    if not any(map(has_routes, services)):
         return []
     return [_ROUTES, _TRAFFIC] if with_traffic else [_ROUTES]
 

@@ -11,7 +11,7 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, View, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.releases import last_release, release_buttons, releases_of, releases_path, releases_table
-from pyswarm.dashboard.views.routes import routes_tables
+from pyswarm.dashboard.views.routes import has_routes, routes_tables
 from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.tasks import log_part
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
@@ -57,7 +57,7 @@ def stack_page(context: Context) -> View:
     shown = facts(Services=str(len(services)), Running=running, Release=last_release(releases))
     actions = release_buttons(name, releases) if context.has_buttons(name) else None
     if tab == ("releases",):
-        parts = [releases_table(context, releases)]
+        parts = [releases_table(context, releases) | {"links": _response_times(services)}]
     else:
         parts = [_log(name, services)] if tab == ("logs",) else _services(context, services)
     return {
@@ -66,6 +66,11 @@ def stack_page(context: Context) -> View:
         "heading": {"facts": shown, "tabs": tabs(context.page, ("stack", name), TABS), "actions": actions},
         "parts": parts,
     }
+
+
+def _response_times(services: list[api.Service]) -> list[View]:
+    names = sorted(service["Spec"]["Name"] for service in services if has_routes(service))
+    return [cell(f"Response times of {name}", to=link("service", name, "day")) for name in names]
 
 
 def _services(context: Context, services: list[api.Service]) -> list[View]:

@@ -8,7 +8,7 @@ Further rules:
 
 from contextlib import suppress
 
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, ServiceRefused
 from core.model import Service
 from core.settings.releases import State
 from manager.queries.releases import has_mark, newest_release
@@ -28,7 +28,7 @@ class RestartSimulation(SwitchSimulation):
     def restart(self) -> None:
         self._wait_for_end()
         names = self._rng.choice([(), (self._pick().spec.name,)])
-        with suppress(FailedPrecondition):
+        with suppress(FailedPrecondition, ServiceRefused):  # the second after an interrupted rename
             self._submit(is_restart=True, restarted=names)
 
     def switch_maintenance(self) -> None:

@@ -70,7 +70,7 @@ Owned = TypeVar("Owned", bound=Service | Secret | Config | Network | Volume | Im
 """An object that belongs to a team by its name."""
 
 _SUBJECTS = (SubjectKind.NODE, SubjectKind.VOLUME, SubjectKind.IMAGE, SubjectKind.STACK, SubjectKind.TEAM)
-_NAME_RULE = "An object's name must begin with its stack and _, an image's with its stack and /. "
+_NAME_RULE = "An object's name must begin with its stack and _, as in STACK_data, and an image's with its stack and /. "
 _ACTIONS = (
     VolumeAction.UPDATE,
     VolumeAction.MOVE,

@@ -159,6 +159,13 @@ def _unfinished_upgrade(view: View) -> Iterator[Finding]:
             yield _gap(Code.VERSIONS, message, "if it was interrupted, this reactivates it", "pyswarm node upgrade")
 
 
+def _first_backup(view: View, volume: Volume) -> Remedy:
+    name = volume.spec.name
+    if volume_settings_of(volume.labels).backup is not None:
+        return Remedy("no scheduled backup counts yet. To see why", f"pyswarm volume inspect --pretty {name}")
+    return _backups(view, "pyswarm volume update", name)
+
+
 def _backups(view: View, command: str, name: str = "") -> Remedy:
     """Return how to schedule backups with `command`."""
     target = min((target.spec.name for target in view.all(BackupTarget)), default="")
@@ -189,7 +196,7 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
         elif service := members.service_of(view, volume):
             yield _of_replicated(view, service, volume)
         else:
-            yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_backups(view, "pyswarm volume update", name))
+            yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_first_backup(view, volume))
     for folder in folders_on(view, node.id):
         remedy = "keep its data in a named volume, which can have backups. To see its services"
         yield _gap(Code.DATA_LOSS, f"the folder {folder} has no copy", remedy, "pyswarm path ls")
@@ -339,7 +346,7 @@ def _wait_for_volume(view: View, volume: Volume) -> Finding:
     message = f"it waits for the volume {name}"
     copy = _newest_copy(view, volume)
     if not copy.at:
-        return _gap(Code.OUTAGE, message, *_backups(view, "pyswarm volume update", name))
+        return _gap(Code.OUTAGE, message, *_first_backup(view, volume))
     node_count, _ = view.size()
     if node_count <= 1:
         command = "pyswarm recover --ssh root@HOST --credentials FILE URL"

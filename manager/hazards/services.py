@@ -1,6 +1,7 @@
 """Rules for changes that hide the data of a service, or stop its tasks."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import product
 from posixpath import normpath
 
@@ -10,7 +11,7 @@ from core.settings.paths import SHARED
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
-from manager.queries.bindings import exclusive_volumes, size_of, starts_first, users_of
+from manager.queries.bindings import size_of, starts_first, users_of
 from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import is_sidecar, main_of, members_of
@@ -164,7 +165,8 @@ def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
     for restarted in restarted_services(view, proposal):
         service = main_of(view, restarted) or restarted
         tasks = _running(view, service)
-        if len(tasks) != 1 or (starts_first(view, service) and not exclusive_volumes(view, service)):
+        updated = replace(service, spec=proposal.specs.get(service.spec.name, service.spec))
+        if len(tasks) != 1 or (starts_first(view, updated) and not problems.exclusive_after_update(view, updated)):
             continue
         mounts = [mount for mount in _served(view, service, tasks) if not _is_shared(view, mount)]
         if mounts:

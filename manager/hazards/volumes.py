@@ -1,6 +1,6 @@
 """Rules for the settings of volumes, and for the commands about volumes and paths."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -8,10 +8,12 @@ from core.model import CopyKind, HostPath, Node, Service, Volume, VolumeAction, 
 from core.settings.hazards import HazardCode
 from core.settings.volumes import BACKUP, Policy, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
+from manager.orchestrator.start_conditions import has_completed
 from manager.queries.bindings import default_policy, policy_of, present, size_of, slots_using, users_of
 from manager.queries.data import DataMount, written_with
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
+from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.storage.volumes import advice, partners
 
@@ -146,7 +148,8 @@ def commands(view: View, proposal: Proposal) -> Iterator[Hazard]:
     for command in _with_partners(view, proposal):
         volume = _volume_of(view, command)
         name = volume.spec.name if volume else command.name
-        users = ", ".join(item.spec.name for item in users_of(view, name) if item.spec.name not in proposal.removed)
+        services = [item for item in users_of(view, name) if item.spec.name not in proposal.removed]
+        users = ", ".join(service.spec.name for service in services)
         if command.action is VolumeAction.REMOVE and not (users or command.copy_id):
             yield from _deletion(view, name, volume)
         if volume is None or not volume.has_data or not users:
@@ -154,11 +157,28 @@ def commands(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if command.action is VolumeAction.MOVE:
             yield Hazard(HazardCode.MOVED, f"the tasks of {users} stop while the last changes of {name} are copied")
         elif _replaces_data(volume, command):
-            yield Hazard(
-                HazardCode.HIDDEN,
-                f"the tasks of {users} restart with {_OTHER_DATA[command.action]}, without the present data of "
-                f"volume {name} on {volume.hostname}",
-            )
+            yield from _replacement(view, volume, services, _OTHER_DATA[command.action])
+
+
+def _replacement(view: View, volume: Volume, services: Sequence[Service], other_data: str) -> Iterator[Hazard]:
+    completed = [service.spec.name for service in services if _has_ended(view, service)]
+    if running := ", ".join(service.spec.name for service in services if service.spec.name not in completed):
+        yield Hazard(
+            HazardCode.HIDDEN,
+            f"the tasks of {running} restart with {other_data}, without the present data of "
+            f"volume {volume.spec.name} on {volume.hostname}",
+        )
+    for name in completed:
+        yield Hazard(
+            HazardCode.HIDDEN,
+            f"{name} has completed, and does not run again for {other_data}. If it must, as a migration may, run "
+            f"`pyswarm service update --force {name}` afterwards",
+        )
+
+
+def _has_ended(view: View, service: Service) -> bool:
+    has_tasks = any(map(is_live, view.tasks_of_service(service.id)))
+    return service.cron is None and not has_tasks and has_completed(view, service)
 
 
 def _with_partners(view: View, proposal: Proposal) -> Iterator[VolumeCommand]:

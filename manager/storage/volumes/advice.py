@@ -11,6 +11,7 @@ from core.words import pluralize
 from manager.queries import members
 from manager.queries.bindings import leaves_with_drain
 from manager.queries.nodes import hostname_of, is_silent, name_of_node
+from manager.queries.teams import team_of
 from manager.state.store import View
 from manager.storage.volumes.homes import backup_state, is_missing, rejoined_home
 
@@ -141,7 +142,9 @@ def _loss(data_at: int, lost_at: int) -> str:
 def where_backup_lies(view: View, volume: Volume) -> str:
     """Describe a backup that has failed its check. The text follows a subject such as `the backup`."""
     check, target = volume.backup_check, view.named(BackupTarget, volume.backup.place)
-    url = target.repository(volume.spec.name) if target is not None else volume.backup.place
+    url = f"the target {volume.backup.place}"
+    if target is not None and team_of(view, volume.spec.name) is None:  # a team's users see no target's URL
+        url = target.repository(volume.spec.name)
     place = f"{url} on {check.writer}" if url.startswith("/") or not check.error else url
     return f"lies in {place}, and no other node has read it" + (f" ({check.error})" if check.error else "")
 

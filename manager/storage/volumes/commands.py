@@ -273,7 +273,8 @@ def start_backup(tx: Transaction, ref: str, run_id: str, now: int, planned: part
     name, plan = volume.spec.name, settings_of(volume.labels).backup
     if plan is None:
         raise FailedPrecondition(
-            f"volume {name} has no backups yet: run `pyswarm volume update {name} --backup TARGET`"
+            f"volume {name} has no backups yet: run `pyswarm volume update {name} --backup TARGET`, with a target "
+            "from `pyswarm volume target ls`"
         )
     if reason := runs.why_no_backup(tx, volume, plan.target):
         raise FailedPrecondition(reason)

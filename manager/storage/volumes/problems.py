@@ -19,7 +19,7 @@ from core.model import (
     Volume,
     VolumeRuns,
 )
-from core.settings.volumes import SHARING, BackupMode, Policy, own_labels, settings_of
+from core.settings.volumes import SHARING, BackupMode, Policy, Sharing, own_labels, settings_of
 from core.units import format_size
 from manager.queries.bindings import (
     Binding,
@@ -267,12 +267,22 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
         return ["volumes do not stay with their tasks until all managers have this version of pyswarm"]
     found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
     found += _on_separate_copies(view, service)
-    if starts_first(view, service) and (names := exclusive_volumes(view, service)):
+    if starts_first(view, service) and (names := exclusive_after_update(view, service)):
         found.append(
             f"updates stop the old task first, because two tasks would write to volume {names[0]}. If that is safe, "
             f"give the volume the label {SHARING}=all (never for a database)"
         )
     return found
+
+
+def exclusive_after_update(view: View, service: Service) -> list[str]:
+    """Return `exclusive_volumes` for a spec that is not stored yet, whose mounts may newly allow several writers."""
+    shared = {
+        mounted.name
+        for mounted in mounted_by(service, 1)
+        if settings_of(_effective_labels(mounted, view.named(Volume, mounted.name))).sharing is Sharing.ALL
+    }
+    return [name for name in exclusive_volumes(view, service) if name not in shared]
 
 
 def _on_separate_copies(view: View, service: Service) -> Iterator[str]:

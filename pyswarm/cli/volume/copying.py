@@ -1,6 +1,7 @@
 """`volume move`, `backup` and `restore`."""
 
 import time
+from collections.abc import Sequence
 from functools import partial
 
 import click
@@ -24,6 +25,7 @@ from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
+from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.formatting import ago, seconds_of
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.progress.report import Report
@@ -161,7 +163,7 @@ def restore(
         print_text(result)
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
         return
-    users = ", ".join(started["Services"])
+    users = ", ".join(_not_completed(client, started["Services"]))
     if users:
         result += f" The tasks of {users} now start with it, and may need some time to respond."
     print_text(result)
@@ -176,6 +178,14 @@ def restore(
 
 def _subject(name: str, new_name: str, restored: list[str]) -> str:
     return f"{name} as {new_name}" if new_name else " and ".join(restored)
+
+
+def _not_completed(client: Client, names: Sequence[str]) -> list[str]:
+    """Return the names of those services that have not run to completion."""
+    if not names:
+        return []
+    statuses = with_statuses(client, client.get("/services", {"filters": {"name": names}}))
+    return [name for name in names if name in statuses and statuses[name][1]["Phase"] != "complete"]
 
 
 def _wait_for_restore(client: Client, started: api.Volume) -> list[str]:

@@ -403,3 +403,13 @@ async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, c
 async def test_advice_to_share_a_volume_excludes_databases(pyswarm, shop):
     scaled = await pyswarm("service", "scale", "-d", "shop_db=2")
     assert "sharing=all (never for a database)" in scaled.stderr
+
+
+async def test_deployment_that_allows_several_writers_announces_no_outage(stack, agents):
+    await stack("deploy", SHOP)
+    await agents.follow_orders()
+    overlapping = SHOP.replace("replicas: 1", "update_config: {order: start-first}").replace(":16", ":17")
+    assert "two tasks would write" in (await stack("plan", overlapping.replace(":/data", ":/other"))).stderr
+    shared = overlapping.replace("data: {}", "data: {labels: {pyswarm.volume.sharing: all}}")
+    (warning,) = (await stack("plan", shared)).stderr.splitlines()
+    assert "now allows several writers" in warning

@@ -10,7 +10,7 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import Unavailable
-from core.model import BackupSnapshot, CopyKind, LocalVolume, NodeState, Volume, VolumeCopy
+from core.model import BackupSnapshot, CopyKind, LocalVolume, NodeState, TaskState, Volume, VolumeCopy
 from core.settings.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -158,6 +158,19 @@ async def test_move_shows_a_bar_survives_a_lost_leader_and_continues_after_an_in
     assert nodes.volume.transfer.is_active
     await pyswarm("volume", "move", "shop_data", "--cancel")
     assert not nodes.volume.transfer.is_active
+
+
+async def test_restore_says_that_a_completed_migration_does_not_run_again(pyswarm, nodes, cluster):
+    await add_backups(pyswarm)
+    flags = ("-d", "--no-resolve-image", "--restart-condition=none", "--mount=src=shop_data,dst=/data")
+    await pyswarm("service", "create", "--name=migrate", *flags, "app")
+    await nodes.follow_orders()
+    (task,) = cluster.store.tasks_of_service(cluster.store.service_by_name("migrate").id)
+    await cluster.write(lambda tx: tx.change(task, status=replace(task.status, state=TaskState.COMPLETE)))
+    await nodes.run("volume backup shop_data")
+    restored = await nodes.run("volume restore shop_data")
+    assert "The tasks of shop_db now start with it" in restored.stdout
+    assert "migrate has completed, and does not run again" in restored.stderr
 
 
 async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm, nodes):
@@ -421,6 +434,7 @@ async def test_update_that_needs_an_engine_is_refused_while_the_volume_is_on_a_n
 
 async def test_backup_that_other_nodes_cannot_read_is_not_called_a_backup(pyswarm, nodes):
     await add_backups(pyswarm)
+    assert "no scheduled backup counts yet" in (await pyswarm.run("status")).stdout
     await nodes.follow_orders(3)
     assert " Readable:\tby w2\n" in (await pyswarm("volume", "inspect", "--pretty", "shop_data")).stdout
     nodes.check_error = "there is no repository"
@@ -432,6 +446,8 @@ async def test_backup_that_other_nodes_cannot_read_is_not_called_a_backup(pyswar
         assert "lies in /mnt/nas/shop_data on w1, and no other node has read it" in " ".join(text.split())
     assert re.search(r"\(only w1 can read it\) .* needs attention", listed.stdout)
     assert " Readable:\tonly by w1\n" in (await pyswarm("volume", "inspect", "--pretty", "shop_data")).stdout
+    await pyswarm("team", "create", "shop", "--allow=backup:nas")
+    assert "lies in the target nas, and" in (await pyswarm("volume", "ls")).stderr
 
 
 @pytest.mark.parametrize("line", ["typo --target nas", "shop_data --as trial", "shop_data --from 4f2a81c9"])

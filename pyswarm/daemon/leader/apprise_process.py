@@ -2,6 +2,7 @@
 
 Its input is a `Request` as JSON. Its output has a line for each event, so that it is useful even after a kill:
 
+    sending           the program has started, and now contacts the receiver
     warning TEXT      why it has failed; the text may contain parts of the URL
     reached DIGEST    one of the URL's recipients has accepted the message
     unconfirmed       the message may have arrived despite the failure
@@ -90,6 +91,7 @@ def run(request: Request) -> bool:
         return False
     if not request["title"]:
         return True
+    _report("sending")
     receiver.socket_read_timeout = min(receiver.socket_read_timeout, _LONGEST_READ_TIMEOUT)
     if request["is_end"] and settings["schema"] in _OPSGENIE_APIS and receiver.action == "map":
         return _close_alert(receiver, settings["schema"], request["body"])

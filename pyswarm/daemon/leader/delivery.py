@@ -21,6 +21,8 @@ from worker.programs import DIES_WITH_DAEMON, started
 
 TIMEOUT = 30.0
 """In seconds."""
+_START_TIMEOUT = 300.0
+"""Loading apprise takes seconds of CPU time. On a busy host, this must not use up the receiver's time."""
 _PROGRAM = Path(__file__).with_name("apprise_process.py")
 _LONGEST_ERROR = 300
 _IGNORED_HEARTBEATS = {
@@ -50,6 +52,8 @@ async def send(url: str, message: Notification, reached: frozenset[str] = frozen
         code, crash = await _run_apprise(json.dumps(request), events)
     except TimeoutError:
         error = f"the receiver has not responded within {TIMEOUT:g} s"
+        if not events["sending"]:
+            error = f"the program that sends messages has not started within {_START_TIMEOUT:g} s: is the host busy?"
     except OSError as failure:
         error = f"cannot start Python: {failure.strerror}"
     else:
@@ -66,18 +70,21 @@ async def _run_apprise(request: str, events: defaultdict[str, list[str]]) -> tup
 
     Return the exit code and the standard error. Add the program's output to `events`, even before a TimeoutError.
     """
+    timeout = asyncio.timeout(_START_TIMEOUT)
 
     async def collect(output: asyncio.StreamReader) -> None:
         async for line in output:
             event, _, text = line.decode(errors="replace").strip().partition(" ")
             events[event].append(text)
+            if event == "sending":
+                timeout.reschedule(asyncio.get_running_loop().time() + TIMEOUT)
 
     stdin = os.memfd_create("message")  # arguments are visible to all users
     try:
         write_all(stdin, request.encode())
         os.lseek(stdin, 0, os.SEEK_SET)
         command = (*DIES_WITH_DAEMON, sys.executable, "-P", _PROGRAM)
-        async with started(command, grace=0, stdin=stdin) as program, asyncio.timeout(TIMEOUT):
+        async with started(command, grace=0, stdin=stdin) as program, timeout:
             _, crash = await asyncio.gather(collect(program.stdout), program.stderr.read())
             return await program.wait(), crash.decode(errors="replace")
     finally:

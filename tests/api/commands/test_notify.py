@@ -64,6 +64,16 @@ async def test_receiver_that_hangs_ends_with_a_timeout(monkeypatch):
     assert outcome.error == "the receiver has not responded within 0.5 s"
 
 
+@pytest.mark.parametrize(("limit", "culprit"), [(300, "the receiver"), (0.1, "the program")])
+async def test_slow_start_does_not_use_up_the_time_of_the_receiver(monkeypatch, limit, culprit):
+    monkeypatch.setattr(delivery, "DIES_WITH_DAEMON", ("sh", "-c", 'sleep 1; exec "$@"', "sh"))
+    monkeypatch.setattr(delivery, "TIMEOUT", 0.5)
+    monkeypatch.setattr(delivery, "_START_TIMEOUT", limit)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        outcome = await delivery.send(f"json://127.0.0.1:{silent.getsockname()[1]}", Notification("title", "body"))
+    assert outcome.error.startswith(culprit)
+
+
 async def test_message_may_have_arrived_without_a_response_but_not_without_a_connection():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"json://127.0.0.1:{silent.getsockname()[1]}?rto=0.05"

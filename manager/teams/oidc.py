@@ -86,7 +86,8 @@ def find_job(view: View, claims: Claims) -> User:
     """Return the user whose issuer and claims all match. If several match, one must have all claims of the others."""
     found = [user for user in view.all(User) if _matches_job(user.spec, claims)]
     if not found:
-        shown = (f"{key}={quoted(_text(claims[key]))}" for key in (*PROJECT_CLAIMS, "ref") if key in claims)
+        keys = (*PROJECT_CLAIMS, "ref", "ref_path", "environment")
+        shown = (f"{key}={quoted(_text(claims[key]))}" for key in keys if key in claims)
         raise Unauthenticated(f"no user has this job's claims ({', '.join(shown)}): ask an admin to compare them")
     best = max(found, key=lambda user: len(user.spec.claims))
     others = [user for user in found if user is not best]
@@ -101,7 +102,8 @@ def _remedy(claims: Claims) -> str:
     subject = str(claims["sub"])
     if not _SUBJECT.fullmatch(subject):
         return "verify it there"
-    return f"verify it there, or ask an admin for `pyswarm user add --subject {shlex.quote(subject)}`"
+    command = f"pyswarm user add NAME --subject {shlex.quote(subject)}"
+    return f"verify it there, or ask an admin for `{command}` (`update` instead of `add` if your user exists)"
 
 
 def _matches_job(spec: UserSpec, claims: Claims) -> bool:

@@ -27,7 +27,7 @@ class InvalidToken(Unauthenticated):
     def __init__(self) -> None:
         super().__init__(
             "this token or invitation has expired, or was used or revoked: ask an admin for `pyswarm user invite`, "
-            "and run `pyswarm login` again"
+            "and run `pyswarm login` again. For PYSWARM_TOKEN, get a new one from `pyswarm user token`"
         )
 
 

@@ -22,6 +22,7 @@ from pyswarm.client.terminal_files import packed
 from pyswarm.common import api
 
 GATEWAY = ApiPath[api.Gateway]("/pyswarm/gateway")
+USERS = ApiPath[list[api.User]]("/pyswarm/users")
 
 gateway = Group(
     "gateway",
@@ -66,6 +67,8 @@ def enable(
     elif terminal or not _is_enabled(client):
         body["Terminal"] = base64.b64encode(_terminal_files(terminal)).decode()
     result = client.post(ApiPath[api.Gateway](f"{GATEWAY}/update"), body)
+    if oidc_issuer:
+        _warn_of_other_issuers(client, oidc_issuer)
     if not is_internal(result["Host"]):
         _offer_public_certificate(client, result["Host"])
     print_text(f"https://{result['Host']}:{result['Port']}")
@@ -74,6 +77,17 @@ def enable(
         "To invite a user, run `pyswarm user add NAME --grant deployer:TEAM`.",
         err=True,
     )
+
+
+def _warn_of_other_issuers(client: Client, issuer: str) -> None:
+    for spec in (user["Spec"] for user in client.get(USERS)):
+        former, _, _ = spec.get("Account", "").partition(" ")
+        if former not in ("", issuer):
+            print_text(
+                f"WARNING: {spec['Name']} cannot sign in, because their subject belongs to {former}. "
+                "Remove the user, and add it again.",
+                err=True,
+            )
 
 
 def _is_enabled(client: Client) -> bool:

@@ -8,7 +8,7 @@ from core.errors import InvalidArgument
 from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.model import TeamSpec
 from core.settings.teams import Access, owns, parse_grant, stack_of
-from pyswarm.cli.access.gateway import GATEWAY
+from pyswarm.cli.access.gateway import GATEWAY, USERS
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command, for_each
@@ -26,7 +26,6 @@ from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import local_time, natural_sort_key
 from pyswarm.common import api
 
-USERS = ApiPath[list[api.User]]("/pyswarm/users")
 _LISTING = Listing(
     {"Name": "NAME", "Grants": "GRANTS", "Login": "LOGIN", "Tokens": "TOKENS"},
     raw={"name": "Name", "grants": "Grants", "login": "Login", "tokens": "Tokens"},

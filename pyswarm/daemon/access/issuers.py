@@ -12,6 +12,7 @@ import jwt
 from jwt.types import Options
 
 from core.errors import Unauthenticated, Unavailable
+from core.words import shortened
 from manager.teams.oidc import is_safe_url
 
 Json = dict[str, object]
@@ -70,7 +71,8 @@ class Issuer:
     async def _refresh(self) -> None:
         settings = await self.fetch(f"{self._url.rstrip('/')}/.well-known/openid-configuration")
         if settings.get("issuer") != self._url:
-            raise Unavailable(f"the discovery document of {self._url} names another issuer: use its value of `issuer`")
+            named = shortened(ascii(settings.get("issuer")), 200)
+            raise Unavailable(f"the discovery document of {self._url} names another issuer: an admin must set {named}")
         key_set = await self.fetch(settings.get("jwks_uri"))
         keys = key_set.get("keys")
         if not isinstance(keys, list):

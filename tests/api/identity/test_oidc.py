@@ -253,6 +253,8 @@ async def test_admin_names_the_subject_of_a_person_without_a_verified_address(ga
     assert (await pyswarm("user", "ls", "--format", "{{.Login}}")).stdout.split() == ["id|7", "-b", issuer.url]
     await pyswarm("user", "update", "ben", "--subject", "")
     assert (await call(gateway, "oidc", PROOF))[0] == 401
+    moved = await pyswarm("gateway", "enable", "--no-terminal", "--oidc-issuer", f"{issuer.url}/new", "ops.test")
+    assert ("ana cannot sign in" in moved.stderr, "ben cannot" in moved.stderr) == (True, False)
 
 
 async def test_refusal_shows_the_codes_of_the_provider_but_not_its_text(gateway, issuer) -> None:

@@ -32,6 +32,16 @@ class Program:
             await asyncio.sleep(_POLL_SECONDS)
         return code
 
+    def needs_cpu(self) -> bool:
+        """Return whether a thread of the program is running, or waits for a CPU."""
+        if self._process.poll() is not None:
+            return False
+        try:
+            threads = [path.read_bytes() for path in Path(f"/proc/{self._process.pid}/task").glob("*/stat")]
+        except OSError:  # a thread has just ended
+            return True
+        return any(thread.rpartition(b")")[2].startswith(b" R") for thread in threads)
+
     def signal(self, number: int) -> None:
         """Send the signal to the program and its children, unless the program has ended."""
         if self._process.poll() is None:

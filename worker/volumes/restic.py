@@ -7,7 +7,7 @@ import re
 import shutil
 import signal
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
@@ -27,6 +27,8 @@ ANSWER_SECONDS = 45.0
 waits forever for a server that hangs."""
 PROBE_SECONDS = 30.0
 """The time between two checks of the repository while a command runs."""
+_SAMPLES = 15
+"""How often within ANSWER_SECONDS the state of a probe is read."""
 _UNLOCK_SECONDS = 3.0
 """The time in which an interrupted restic can remove its lock."""
 _INCOMPLETE = 3
@@ -55,6 +57,7 @@ class _Run:
     arguments: tuple[str, ...]
     cwd: Path = Path("/")
     on_progress: Callable[[int], None] = lambda copied: None
+    program: Program | None = None
     code: int | None = None
     last_line: str = ""
     errors: deque[str] = field(default_factory=lambda: deque(maxlen=_KEPT_ERRORS))
@@ -83,11 +86,8 @@ class Repository:
     async def open(self, *, create: bool = False) -> None:
         """Check that the repository can be read. With `create`, create it if it does not exist."""
         probe = _Run(_PROBE)
-        try:
-            async with asyncio.timeout(ANSWER_SECONDS):
-                await self._execute(probe)
-        except TimeoutError:
-            raise self._silent(probe) from None
+        if not await _ends_in_time(self._execute(probe), probe):
+            raise self._silent(probe)
         if probe.code == 0:
             return
         if not create or output.fault_of(probe.errors) is not Fault.MISSING:
@@ -201,12 +201,12 @@ class Repository:
         while True:
             await asyncio.sleep(PROBE_SECONDS)
             probe = _Run(_PROBE)
-            try:
-                async with asyncio.timeout(ANSWER_SECONDS):
-                    while await self._execute(probe) != 0:  # noqa: ASYNC110
-                        await asyncio.sleep(ANSWER_SECONDS / 10)
-            except TimeoutError:
+            if not await _ends_in_time(self._until_success(probe), probe):
                 return probe
+
+    async def _until_success(self, probe: _Run) -> None:
+        while await self._execute(probe) != 0:  # noqa: ASYNC110
+            await asyncio.sleep(ANSWER_SECONDS / 10)
 
     async def _execute(self, run: _Run) -> int:
         # restic must end with the daemon: the next daemon changes the files that it reads.
@@ -214,6 +214,7 @@ class Repository:
             with ssh_flags(self._url, self._credentials) as flags:
                 command = (*DIES_WITH_DAEMON, "restic", *flags, *run.arguments)
                 async with started(command, _UNLOCK_SECONDS, run.cwd, self._environment) as restic:
+                    run.program = restic
                     run.errors.clear()
                     await asyncio.gather(_read_output(restic, run), _read_errors(restic, run))
                     run.code = await restic.wait()
@@ -233,6 +234,27 @@ class Repository:
             return VolumeError(f"{what}: check its server and the network")
         error = self._error(what, probe)
         return ResticError(str(error), error.fault or Fault.UNREACHABLE)
+
+
+async def _ends_in_time(work: Awaitable[object], probe: _Run) -> bool:
+    """Wait for `work`, which runs the probe. Cancel it and return False after ANSWER_SECONDS.
+
+    Time in which restic needs a CPU does not count: on a busy host, it takes long to derive its key.
+    """
+    task = asyncio.ensure_future(work)
+    idle_samples = 0
+    try:
+        while idle_samples < _SAMPLES:
+            await asyncio.wait([task], timeout=ANSWER_SECONDS / _SAMPLES)
+            if task.done():
+                task.result()
+                return True
+            if probe.program is None or not probe.program.needs_cpu():
+                idle_samples += 1
+        return False
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
 
 
 async def _read_output(restic: Program, run: _Run) -> None:

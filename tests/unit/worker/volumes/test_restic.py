@@ -150,6 +150,19 @@ async def test_server_that_hangs_fails_the_call_and_no_secret_is_visible(call, t
     assert not own_restics()
 
 
+async def test_time_in_which_restic_computes_is_not_blamed_on_the_repository(tmp_path, monkeypatch):
+    monkeypatch.setattr(restic, "ANSWER_SECONDS", 0.5)
+    program = tmp_path / "restic"
+    program.write_text(f"#!/bin/sh\nuntil [ -e {tmp_path}/done ]; do :; done")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    opening = asyncio.create_task(Repository("/backups", CREDENTIALS, tmp_path).open())
+    await asyncio.sleep(1)
+    (tmp_path / "done").touch()
+    await asyncio.wait([opening])
+    assert opening.exception() is None
+
+
 @pytest.mark.parametrize(
     ("url", "credentials", "message"),
     [

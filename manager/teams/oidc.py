@@ -88,7 +88,10 @@ def find_job(view: View, claims: Claims) -> User:
     if not found:
         keys = (*PROJECT_CLAIMS, "ref", "ref_path", "environment")
         shown = (f"{key}={quoted(_text(claims[key]))}" for key in keys if key in claims)
-        raise Unauthenticated(f"no user has this job's claims ({', '.join(shown)}): ask an admin to compare them")
+        raise Unauthenticated(
+            f"no user has this job's claims ({', '.join(shown)}): ask an admin to compare them with "
+            "`pyswarm user inspect NAME`"
+        )
     best = max(found, key=lambda user: len(user.spec.claims))
     others = [user for user in found if user is not best]
     if not all(user.spec.claims.keys() < best.spec.claims.keys() for user in others):
@@ -102,8 +105,9 @@ def _remedy(claims: Claims) -> str:
     subject = str(claims["sub"])
     if not _SUBJECT.fullmatch(subject):
         return "verify it there"
-    command = f"pyswarm user add NAME --subject {shlex.quote(subject)}"
-    return f"verify it there, or ask an admin for `{command}` (`update` instead of `add` if your user exists)"
+    command = f"pyswarm user add NAME --grant ROLE:TEAM --subject {shlex.quote(subject)}"
+    advice = f"verify it there, or ask an admin for `{command}`"
+    return f"{advice}. For a user who has never signed in, it is `user update NAME --subject ...`"
 
 
 def _matches_job(spec: UserSpec, claims: Claims) -> bool:

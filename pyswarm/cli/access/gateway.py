@@ -85,7 +85,7 @@ def _warn_of_other_issuers(client: Client, issuer: str) -> None:
         if former not in ("", issuer):
             print_text(
                 f"WARNING: {spec['Name']} cannot sign in, because their subject belongs to {former}. "
-                "Remove the user, and add it again.",
+                "If the new issuer is a mistake, set that one again. Otherwise, remove the user, and add it again.",
                 err=True,
             )
 

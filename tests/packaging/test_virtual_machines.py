@@ -39,11 +39,15 @@ CMD ["./serve"]
 """The shop with only the database's client, because an emulated node needs a minute for each 20 MB of an image."""
 _SLOWER = {
     "interval: 5s": "interval: 60s, start_interval: 30s",
+    "image: postgres:17": "image: postgres:17\n    deploy: {placement: {constraints: [node.hostname==w2]}}",
     "--health-interval 2s": "--health-interval 30s --health-retries 20",
     "pyswarm stack deploy": _DEPLOY,
     "service create": "service create --no-resolve-image",
 }
-"""Changes of the guide. A health check takes seconds of CPU time here, and the machines reach no registry."""
+"""Changes of the guide. A health check takes seconds of CPU time here, and the machines reach no registry.
+
+The manager has no CPU time left for the database: its engine needs more than its limit of 30 s to start a check.
+"""
 _ONE_MANAGER = {"--role manager ": "", " m2 ": " w1 ", " m3 ": " w2 ", "Reachable": "", " m... ": " ... "}
 _OWN_PROCESSES = "for name in '[p]yswarm daemon' '[i]ngress.relay' '^[^ ]*haproxy .*-W'; do pgrep -of \"$name\"; done"
 
@@ -192,8 +196,7 @@ def test_row_survives_a_power_cut_of_the_databases_machine(machines, reader) -> 
     node = reader.do("pyswarm service ps --filter desired-state=running --format '{{.Node}}' shop_db").strip()
     reader.sql("insert into orders values (3)")
     machines.cut_power(node)
-    if node != "m1":
-        reader.repeat(f"pyswarm node ls --format '{{{{.Hostname}}}} {{{{.Status}}}}' | grep -x '{node} Down'")
+    reader.repeat(f"pyswarm node ls --format '{{{{.Hostname}}}} {{{{.Status}}}}' | grep -x '{node} Down'")
     for other in ADDRESSES.keys() - {node}:
         reader.repeat(f"curl -fs -m 60 http://{ADDRESSES[other]}:8080")
     machines.vagrant("up", node)

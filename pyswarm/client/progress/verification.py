@@ -107,6 +107,8 @@ class Verification:
         """
         lines: list[Line] = []
         before, self._first_texts = self._first_texts, {}
+        if all("Subject" in item and item["Subject"]["Type"] == VOLUME for item in self.problems):
+            return lines  # such as a failed backup: no task waits for it, and the result names it
         for finding in self.problems:
             age = self._read_at - self._first_seen.setdefault(finding["Kind"], self._read_at)
             if age < _QUIET_START and finding["Kind"] in _START_KINDS and finding["Severity"] != ERROR:

@@ -138,3 +138,11 @@ def test_error_of_a_route_ends_the_wait_at_once_unless_it_may_go_away():
 
 def test_long_list_of_urls_is_cut():
     assert url_lines([f"https://{number}.test/" for number in range(12)])[10:] == ["and at 2 more: pyswarm route ls"]
+
+
+def test_problem_of_a_volume_is_left_to_the_result_unless_a_task_waits():
+    waiting = {"Kind": "volume", "Severity": "warning", "Message": "db.1 waits for its data"}
+    backup = {**waiting, "Message": "the backup has failed", "Subject": {"Type": "volume", "Name": "data"}}
+    alone = Verification.of([backup])
+    assert (alone.shown(is_up=False), alone.remarks) == ([], [backup])
+    assert len(Verification.of([backup, waiting]).shown(is_up=False)) == 2

@@ -4,11 +4,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import fmean
 
 from core.clock import SECOND
-from core.model import Release
+from core.model import Release, Volume
 from core.model.traffic import RouteCounts
 from core.settings.releases import State
-from core.words import shortened
 from manager.notifications.causes import is_urgent_finding
+from manager.queries.bindings import users_of
 from manager.queries.finding import OF_HOSTS, Code, Finding, SubjectKind
 from manager.queries.releases import changed_services, services_of
 from manager.state.store import View
@@ -92,7 +92,7 @@ def _set_traffic(point: UsagePoint, counts: RouteCounts, seconds: float) -> None
 
 
 def _changes(view: View, period: range) -> Iterator[tuple[str, UsageMark]]:
-    """Yield the marks for releases and updates, each with a service's id. A release may affect its whole stack."""
+    """Yield the marks for releases, updates, moves and restores, each with the id of a service that it may affect."""
     for release in view.all(Release):
         for mark in _of_release(release, period):
             yield from ((service.id, mark) for service in services_of(view, release.stack).values())
@@ -100,6 +100,11 @@ def _changes(view: View, period: range) -> Iterator[tuple[str, UsageMark]]:
         update = service.update_status
         if service.release is None and update is not None and update.started_at in period:
             yield service.id, _mark(update.started_at, f"update by {service.changed_by or 'an unknown user'}")
+    for volume in view.all(Volume):
+        transfer, name = volume.transfer, volume.spec.name
+        if transfer is not None and transfer.started_at in period:
+            mark = _mark(transfer.started_at, f"{'move' if transfer.is_move else 'restore'} of volume {name}")
+            yield from ((service.id, mark) for service in users_of(view, name))
 
 
 def _of_release(release: Release, period: range) -> Iterator[UsageMark]:
@@ -118,4 +123,6 @@ def _of_release(release: Release, period: range) -> Iterator[UsageMark]:
 
 
 def _mark(at: int, text: str, is_alert: bool = False) -> UsageMark:
-    return UsageMark(at=at, is_alert=is_alert, text=shortened(text, _LONGEST_TEXT))
+    if len(text) > _LONGEST_TEXT:
+        text = f"{text[:_LONGEST_TEXT]}..."
+    return UsageMark(at=at, is_alert=is_alert, text=text)

@@ -189,7 +189,7 @@ function day(value) {
   return h(
     "section",
     { key: "day", class: "plots" },
-    h("nav", { "aria-label": "Period" }, ranges, h("span", { class: "dim" }, "Solid lines mark releases, dashed ones alerts.")),
+    h("nav", { "aria-label": "Period" }, ranges, h("span", { class: "dim" }, "Solid lines mark changes, dashed ones alerts.")),
     value.items.map((item) => dayPlot(item, value)),
   );
 }

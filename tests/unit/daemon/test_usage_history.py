@@ -7,7 +7,7 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import Unavailable
-from core.model import Meta, Release, ReleaseOptions
+from core.model import Meta, Release, ReleaseOptions, VolumeTransfer
 from core.model.traffic import RouteCounts
 from manager.queries.finding import Code, Finding, Severity
 from manager.state.store import Store
@@ -17,6 +17,7 @@ from pyswarm.daemon.usage_history.copies import read_copies
 from pyswarm.daemon.usage_history.database import KEPT_MINUTES, UsageDatabase
 from pyswarm.daemon.usage_history.points import MINUTE, Minutes, alerts_in
 from tests.support.memory.router_world import SHOP, put_all, routed_service
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.support.servers.local_nodes import local_nodes
 from tests.support.waiting import eventually
 
@@ -50,6 +51,15 @@ def test_release_and_lasting_alert_are_marked_once_and_only_in_their_stack() -> 
     marks = {key: [mark.text for mark in point.marks] for key, point in points.items()}
     assert marks == {"web": ["release 4 (new cart) changes no service", "exit 1"]}
     assert not minutes.finish(view, {}, alerts, 2 * MINUTE).points
+
+
+def test_move_of_a_volume_is_marked_in_its_service() -> None:
+    cluster = VolumeCluster()
+    db = cluster.deploy(using(mount()))
+    minutes = Minutes(cluster.now, {})
+    cluster.write(lambda tx: tx.change(cluster.volume(), transfer=VolumeTransfer("t", "b", started_at=cluster.now)))
+    points = minutes.finish(cluster.store, {}, {}, cluster.now + MINUTE).points
+    assert [mark.text for mark in points[db.id].marks] == ["move of volume data"]
 
 
 def write(database: UsageDatabase, *minutes: int) -> list[int]:

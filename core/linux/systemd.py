@@ -53,7 +53,7 @@ def reserve_for_router(pid: int, container_id: str) -> None:
     if unit := _unit_of(str(pid)):
         _set_properties(unit, f"MemoryMin={_ROUTER_MEMORY}")
         return
-    with suppress(OSError, ValueError):  # as above
+    with suppress(OSError, ValueError):  # the memory controller is off, or a minimum is "max"
         for level in (group, *group.parents[:-1]):
             if _memory_min(_CGROUPS / level) < _ROUTER_MEMORY:
                 (_CGROUPS / level / "memory.min").write_text(str(_ROUTER_MEMORY))

@@ -27,13 +27,20 @@ _PIDS = 1000
 _SERVE = "mkdir /www && echo hello > /www/index.html && exec httpd -f -p 80 -h /www"
 _IS_ORDINARY = 'test "$(cat /proc/self/oom_score_adj) $(cut -d" " -f19 /proc/self/stat)" = "0 0"'
 TAKE_MEMORY = """
-until grep -q "oom_kill [1-9]" /sys/fs/cgroup/memory.events; do
-    dd if=/dev/zero bs=15M count=1 | sleep 9999 &
-    sleep 0.1
-done
+read -r _ kilobytes _ </proc/meminfo
+mkfifo /start
+for _ in $(seq 0 15000 "$kilobytes"); do dd if=/dev/zero of=/start bs=15M count=1 & done
+sleep 10
+until grep -q "oom_kill [1-9]" /sys/fs/cgroup/memory.events; do sleep 1; done </start
+wait
+sleep 30
 exit 1
 """
-"""Each process is smaller than the daemon, which the kernel would therefore kill first."""
+"""Takes all memory while the pipe is open. Each process is smaller than the daemon, which the kernel would kill first.
+
+The processes start beforehand: without free memory, programs start so slowly that the kernel may never kill one.
+The script ends late, because containerd misses a kill if systemd has already removed the cgroup.
+"""
 _TAKE_PIDS = "(while true; do sleep 9999 & done); exec sleep 9999"
 
 

@@ -29,6 +29,8 @@ PROBE_SECONDS = 30.0
 """The time between two checks of the repository while a command runs."""
 _SAMPLES = 15
 """How often within ANSWER_SECONDS the state of a probe is read."""
+_MOST_SAMPLES = 20 * _SAMPLES
+"""The limit for a probe that never stops computing."""
 _UNLOCK_SECONDS = 3.0
 """The time in which an interrupted restic can remove its lock."""
 _INCOMPLETE = 3
@@ -240,18 +242,21 @@ async def _ends_in_time(work: Awaitable[object], probe: _Run) -> bool:
     """Wait for `work`, which runs the probe. Cancel it and return False after ANSWER_SECONDS.
 
     Time in which restic needs a CPU does not count: on a busy host, it takes long to derive its key.
+    Raises VolumeError if the work has not ended after _MOST_SAMPLES.
     """
     task = asyncio.ensure_future(work)
     idle_samples = 0
     try:
-        while idle_samples < _SAMPLES:
+        for _ in range(_MOST_SAMPLES):
             await asyncio.wait([task], timeout=ANSWER_SECONDS / _SAMPLES)
             if task.done():
                 task.result()
                 return True
             if probe.program is None or not probe.program.needs_cpu():
                 idle_samples += 1
-        return False
+            if idle_samples == _SAMPLES:
+                return False
+        raise VolumeError("restic has computed for too long to open the repository: check the node's CPU load")
     finally:
         task.cancel()
         await asyncio.wait([task])

@@ -150,12 +150,26 @@ async def test_server_that_hangs_fails_the_call_and_no_secret_is_visible(call, t
     assert not own_restics()
 
 
-async def test_time_in_which_restic_computes_is_not_blamed_on_the_repository(tmp_path, monkeypatch):
+@pytest.fixture
+def busy_restic(tmp_path, monkeypatch):
+    """Install a `restic` that computes until the file `done` exists."""
     monkeypatch.setattr(restic, "ANSWER_SECONDS", 0.5)
     program = tmp_path / "restic"
     program.write_text(f"#!/bin/sh\nuntil [ -e {tmp_path}/done ]; do :; done")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+
+@pytest.mark.parametrize("call", [Repository.open, Repository.snapshots])
+async def test_restic_that_never_stops_computing_is_ended(call, busy_restic, tmp_path, monkeypatch):
+    monkeypatch.setattr(restic, "PROBE_SECONDS", 0.1)
+    monkeypatch.setattr(restic, "_MOST_SAMPLES", 20)
+    with pytest.raises(VolumeError, match="check the node's CPU load"):
+        await call(Repository("/backups", CREDENTIALS, tmp_path))
+    assert not own_restics()
+
+
+async def test_time_in_which_restic_computes_is_not_blamed_on_the_repository(busy_restic, tmp_path):
     opening = asyncio.create_task(Repository("/backups", CREDENTIALS, tmp_path).open())
     await asyncio.sleep(1)
     (tmp_path / "done").touch()

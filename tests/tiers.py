@@ -21,13 +21,14 @@ API_PATHS = (
 """The API tests of `scripts/test`: authorization, and what a deployment uses."""
 CLUSTER_FILE = "tests/e2e/test_application.py"
 PATHS = {"quick": QUICK_FOLDERS, "api": API_PATHS, "cluster": (CLUSTER_FILE,)}
-TIERS = (*PATHS, "merge", "nightly")
+TIERS = (*PATHS, "merge", "nightly", "alone")
 MARKS = {
     "lab": "needs root, for real engines or for hosts in network namespaces",
     "root": "needs root for another reason",
     "programs": "needs the named programs, which a minimal Linux system lacks",
     "slow": "takes too long for the quick and api tiers",
     "nightly": "takes too long for the merge tier",
+    "alone": "is a nightly test that needs two cores for itself",
 }
 
 
@@ -67,6 +68,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 def _tier(item: pytest.Item) -> str:
     marks = {mark.name for mark in item.iter_markers()} & MARKS.keys()
+    if "alone" in marks:
+        return "alone"
     if "nightly" in marks:
         return "nightly"
     if item.nodeid.startswith(CLUSTER_FILE):

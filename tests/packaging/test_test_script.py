@@ -31,7 +31,7 @@ PROGRAMS = {
     "bin/docker-compose": "echo 2.0",
 }
 DEFAULT = ["quick", "api", "cluster"]
-ALL = [*DEFAULT, "merge", "nightly", "clients"]
+ALL = [*DEFAULT, "merge", "nightly", "alone", "clients"]
 
 
 class Result(NamedTuple):
@@ -87,8 +87,8 @@ def test_cluster_that_cannot_run_is_left_out_except_in_ci(script, capfd, machine
 
 @pytest.mark.parametrize(("failing", "exit_code"), [("", 0), ("quick", 1), ("merge", 1)])
 def test_all_continues_with_the_interrupted_part_and_starts_again_after_its_end(script, failing, exit_code):
-    assert script("--all", INTERRUPT="nightly", FAIL=failing) == (-9, ALL[:-1])
-    assert script("--all") == (exit_code, ["nightly", "clients"])
+    assert script("--all", INTERRUPT="nightly", FAIL=failing) == (-9, ALL[:-2])
+    assert script("--all") == (exit_code, ["nightly", "alone", "clients"])
     assert script("--all", FAIL="clients") == (1, ALL)
 
 

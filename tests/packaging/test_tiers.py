@@ -25,6 +25,8 @@ def test_slow(): pass
 def test_program(): pass
 @pytest.mark.nightly
 def test_nightly(): pass
+@pytest.mark.alone
+def test_machines(): pass
 """
 LAB = """
 def test_own_hosts(): pass
@@ -76,6 +78,7 @@ def test_each_test_is_in_exactly_one_tier(project):
     assert collected("--quick") == ["plain", "unmarked"]
     assert collected("--tier=merge") == ["main_path", "more", "own_hosts", "program", "root", "slow", "with_docker"]
     assert collected("--tier=nightly") == ["long", "nightly"]
+    assert collected("--tier=alone") == ["machines"]
 
 
 @pytest.mark.root

@@ -22,7 +22,7 @@ from tests.support.servers.s3 import GUIDE_KEYS, run_s3
 from tests.support.system.qemu import emulated
 from tests.support.system.virtual_machines import ADDRESSES, NATIVE, VirtualMachines, virtual_machines
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.programs("vagrant", "micromamba"), emulated]
+pytestmark = [pytest.mark.lab, pytest.mark.alone, pytest.mark.programs("vagrant", "micromamba"), emulated]
 
 with_each_executor = pytest.mark.parametrize("node", ["w1", NATIVE])
 _CREATE = "pyswarm service create --no-resolve-image --init --restart-condition none"

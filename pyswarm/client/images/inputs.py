@@ -122,7 +122,11 @@ def read_small_file(path: Path) -> bytes:
 
 
 def _read_text(path: Path) -> str:
-    return read_small_file(path).decode(errors="replace")
+    data = read_small_file(path)
+    # Converting is not enough: Docker reads some ignore files itself, and would copy what they exclude.
+    if b"\0" in data:
+        raise InvalidArgument(f"Docker cannot read {path}, which seems to have UTF-16 text: save it as UTF-8")
+    return data.decode(errors="replace")
 
 
 def _ignored(text: str, path: Path) -> Ignored:

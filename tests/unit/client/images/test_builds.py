@@ -39,6 +39,14 @@ def inputs(tmp_path):
     return read
 
 
+@pytest.mark.parametrize("name", [".dockerignore", "Dockerfile.dockerignore", "Dockerfile"])
+@pytest.mark.parametrize("data", [".env\r\n".encode("utf-16"), b".git\n" + ".env\r\n".encode("utf-16-le")])
+def test_file_that_powershell_wrote_or_extended_in_utf_16_is_refused(inputs, tmp_path, name, data):
+    (tmp_path / name).write_bytes(data)
+    with pytest.raises(InvalidArgument, match=f"/{name}, .*save it as UTF-8"):
+        inputs(context=".")
+
+
 def test_keys_become_flags_and_no_secret_is_in_the_command_line(inputs, tmp_path):
     found = inputs(
         args={"PASSWORD": "hidden", "DOCKER_HOST": "tcp://other", "HTTP_PROXY": "hidden"},

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.clock import SECOND
 from core.model import Service, Task, TaskState, Volume
 from manager.queries import members
 from manager.queries.bindings import absent_volume
@@ -11,17 +10,14 @@ from manager.queries.tasks import label_of, replicas_of
 from manager.state.store import View
 from manager.storage.volumes import advice
 
-_USUAL_START = 90 * SECOND
-"""A member is never stopped for its health check, so a longer start (ns) must be reported."""
-
 
 def is_missing(view: View, service: Service, task: Task, now: int) -> bool:
     """Return whether a live task is a member that is unhealthy, or whose node is away."""
     if not members.quorum_of(service):
         return False
-    is_unhealthy = task.status.state is TaskState.RUNNING and bool(task.status.err)
-    is_late = task.status.state is TaskState.STARTING and now - task.meta.updated_at >= _USUAL_START
-    return is_unhealthy or is_late or absent_volume(view, service, task.slot) is not None
+    # A member is never stopped for its health check, so a long start must be reported.
+    is_late = task.status.state is TaskState.STARTING and now - task.meta.updated_at >= members.RECOVERY_TIME
+    return members.is_unhealthy(task) or is_late or absent_volume(view, service, task.slot) is not None
 
 
 def of_members(view: View, service: Service, missing: Sequence[Task]) -> Iterator[Finding]:

@@ -55,7 +55,7 @@ PLACEMENT_LIMIT = 600 * SECOND
 
 
 @dataclass(frozen=True, slots=True)
-class _Check:
+class SlotCheck:
     """The inputs of one check of a slot."""
 
     tx: Transaction
@@ -171,7 +171,7 @@ class Rollout:
             return  # manager.orchestrator.ordered keeps the task up to date
         live = [task for task in tasks if holds_slot(task)]
         former = newest(task for task in tasks if task.spec_version != self.version)
-        check = _Check(tx, service, config, now, slot, tasks, live, former)
+        check = SlotCheck(tx, service, config, now, slot, tasks, live, former)
         self._record_former_placement(check)
         is_replaced = self._has_replaced_task(check)
         if is_replaced:
@@ -184,13 +184,13 @@ class Rollout:
         """Return how many more new tasks may lack a node. An update must not raise the number of such tasks."""
         return len(self._unplaced_before) - self.slots.count(Phase.STILL_UNPLACED, Phase.EXCUSED)
 
-    def _record_former_placement(self, check: _Check) -> None:
+    def _record_former_placement(self, check: SlotCheck) -> None:
         if not any(map(is_wanted, check.tasks)):
             self._unplaced_before.discard(check.slot)  # the slot was removed, or its node was lost
         elif check.former is not None and not was_placed(check.former):
             self._unplaced_before.add(check.slot)
 
-    def _has_replaced_task(self, check: _Check) -> bool:
+    def _has_replaced_task(self, check: SlotCheck) -> bool:
         """Return whether this update, or an earlier one that it continues, has replaced a task of the slot."""
         if len(check.tasks) <= 1:
             return False
@@ -198,14 +198,14 @@ class Rollout:
             return True
         return any(not is_live(task) and is_dirty(check.tx, task, check.service) for task in check.tasks)
 
-    def _record_failure(self, check: _Check) -> None:
+    def _record_failure(self, check: SlotCheck) -> None:
         if check.slot in self._failed:
             return
         failed = _failed_task(check, self.version)
         if failed is not None:
             self._failed[check.slot] = early_end(failed)
 
-    def _next_state(self, check: _Check, was_replaced: bool) -> SlotState:
+    def _next_state(self, check: SlotCheck, was_replaced: bool) -> SlotState:
         # The orchestrators handle lost nodes and empty slots.
         if check.has_node_that(must_leave):
             return SlotState()
@@ -229,7 +229,7 @@ class Rollout:
             return self._while_running(check, running)
         return SlotState()
 
-    def _with_outdated_task(self, check: _Check) -> SlotState:
+    def _with_outdated_task(self, check: SlotCheck) -> SlotState:
         is_up = all(_is_up(check.tx, task, has_rival=False) for task in check.live)
         if check.has_node_that(_is_disconnected):
             return SlotState(Phase.DISCONNECTED if is_up else Phase.STARTING)
@@ -242,7 +242,7 @@ class Rollout:
             return SlotState(Phase.DIRTY)
         return SlotState(Phase.DIRTY, {Trait.UNSETTLED})
 
-    def _while_starting(self, check: _Check, current: Sequence[Task], was_replaced: bool) -> SlotState:
+    def _while_starting(self, check: SlotCheck, current: Sequence[Task], was_replaced: bool) -> SlotState:
         """Return the state of a slot whose `current` tasks are up to date, but do not run yet."""
         state = SlotState()
         overlaps = len(check.live) > len(current)
@@ -260,7 +260,7 @@ class Rollout:
             state.phase = Phase.STILL_UNPLACED
         return state
 
-    def _with_placement(self, check: _Check, state: SlotState) -> SlotState:
+    def _with_placement(self, check: SlotCheck, state: SlotState) -> SlotState:
         """Return the `state` of a starting slot, with what follows if no node can take its new task.
 
         The old task may use resources that the new task needs. So PLACEMENT_LIMIT begins when the old task has ended.
@@ -286,7 +286,7 @@ class Rollout:
         self._failed[check.slot] = f"because task {task.id} has found no node for {limit}: {task.status.err}"
         return state
 
-    def _while_running(self, check: _Check, task: Task) -> SlotState:
+    def _while_running(self, check: SlotCheck, task: Task) -> SlotState:
         """Return the state of a slot whose new `task` runs."""
         sidecars = list(filter(is_live, tasks_beside(check.tx, task)))
         started = self._running_since(check, task, sidecars)
@@ -301,7 +301,7 @@ class Rollout:
         self._updated.add(check.slot)
         return SlotState()
 
-    def _running_since(self, check: _Check, task: Task, sidecars: Sequence[Task]) -> int:
+    def _running_since(self, check: SlotCheck, task: Task, sidecars: Sequence[Task]) -> int:
         known_id, since = self._since.get(check.slot, ("", 0))
         if known_id != task.id:
             since = max(member.meta.updated_at or check.now for member in (task, *sidecars))
@@ -334,7 +334,7 @@ class OrderedRollout(Rollout):
             heappop(self._heap)
         return -self._heap[0]
 
-    def _with_outdated_task(self, check: _Check) -> SlotState:
+    def _with_outdated_task(self, check: SlotCheck) -> SlotState:
         state = super()._with_outdated_task(check)
         if state.phase is Phase.DIRTY:
             heappush(self._heap, -int(check.slot))
@@ -352,7 +352,7 @@ def goes_on_without(view: View, service: Service, slot: Slot, is_rollback: bool)
     return is_dispensable and isinstance(slot, int) and absent_volume(view, service, slot) is not None
 
 
-def _current_tasks(check: _Check) -> list[Task]:
+def _current_tasks(check: SlotCheck) -> list[Task]:
     """Return the live tasks that are up to date; none if the slot's old task has to stop before they can run.
 
     If the order was start-first before and is stop-first now, a new task can already exist and wait for resources that
@@ -372,7 +372,7 @@ def _stop_all_but(tx: Transaction, tasks: Iterable[Task], kept: Iterable[Task]) 
             want(tx, task, TaskState.SHUTDOWN)
 
 
-def _failed_task(check: _Check, version: int) -> Task | None:
+def _failed_task(check: SlotCheck, version: int) -> Task | None:
     """Return a task of the update to `version` that did not start or has ended early, or such a sidecar."""
     monitor = _monitor(check.config)
     for task in check.tasks:
@@ -393,14 +393,14 @@ def _has_ended_within(task: Task, duration: int) -> bool:
     return ended_by_itself(task) and run_time(task.status) <= duration
 
 
-def _is_retried(check: _Check) -> bool:
+def _is_retried(check: SlotCheck) -> bool:
     former = check.former
     if former is None or former.desired_state >= TaskState.REMOVE or not ended_by_itself(former):
         return False
     return is_dirty(check.tx, former, check.service) and may_replace(check.tx, check.service, former, check.now)
 
 
-def _unplaceable_since(check: _Check, task: Task, ended: Iterable[Task]) -> int:
+def _unplaceable_since(check: SlotCheck, task: Task, ended: Iterable[Task]) -> int:
     """Return the latest of these times (ns): the update's start, the task's creation, the ends of earlier tasks."""
     status = check.service.update_status
     times = [other.meta.updated_at for other in ended]
@@ -477,7 +477,7 @@ def _monitor(config: UpdateConfig) -> int:
     return max(config.delay, config.monitor or DEFAULT_MONITOR)
 
 
-def _retry_time(check: _Check) -> int:
+def _retry_time(check: SlotCheck) -> int:
     """Return when (ns) a failed new task may be replaced."""
     version = check.service.spec_version
     failed = [task for task in check.tasks if ended_by_itself(task) and task.spec_version == version]

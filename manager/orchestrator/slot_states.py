@@ -32,6 +32,8 @@ class Phase(StrEnum):
 class Trait(StrEnum):
     UNSETTLED = auto()
     """The task of a dirty slot is still starting."""
+    RECOVERING = auto()
+    """The task of a dirty slot is a member whose health check has only just begun to fail."""
     OVERLAPPING = auto()
     """The slot keeps its old task until the new task runs."""
     RETRIED = auto()

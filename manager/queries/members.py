@@ -6,6 +6,7 @@ taking a member that the quorum needs. Drains, updates, moves and backups all as
 
 from collections.abc import Iterator
 
+from core.clock import SECOND
 from core.model import Availability, NodeState, Service, Task, TaskState, Volume
 from core.settings import volumes
 from core.settings.service import settings_of
@@ -13,6 +14,9 @@ from manager.queries.bindings import claimants, group_bindings
 from manager.queries.sidecars import main_task_of, may_serve
 from manager.queries.tasks import is_live, is_running, label_of, replicas_of, satisfies
 from manager.state.store import View
+
+RECOVERY_TIME = 90 * SECOND
+"""A member usually passes its health check within this time (ns) after its start or a failover."""
 
 
 def quorum_of(service: Service | None) -> int:
@@ -22,7 +26,11 @@ def quorum_of(service: Service | None) -> int:
 
 def may_work(view: View, task: Task) -> bool:
     """Return whether the task was healthy at its last report. On a node that is down, it may still work."""
-    return is_live(task) and task.status.state is TaskState.RUNNING and not task.status.err and may_serve(view, task)
+    return _has_started(view, task) and not task.status.err
+
+
+def is_unhealthy(task: Task) -> bool:
+    return task.status.state is TaskState.RUNNING and bool(task.status.err)
 
 
 def healthy(view: View, service: Service) -> list[Task]:
@@ -36,11 +44,14 @@ def available(view: View, service: Service) -> list[Task]:
 
 
 def why_needed(view: View, task: Task) -> str:
-    """Return why the quorum forbids to stop or pause the task now; empty if it does not."""
+    """Return why the quorum forbids to stop or pause the task now; empty if it does not.
+
+    An unhealthy member can be needed too: checks fail during a failover, also on the member that takes over.
+    """
     task = main_task_of(view, task)
     service = view.service(task.service_id)
     quorum = quorum_of(service)
-    if service is None or not quorum or not may_work(view, task):
+    if service is None or not quorum or not _has_started(view, task):
         return ""
     others = sum(other.id != task.id for other in available(view, service))
     if others >= quorum:
@@ -102,6 +113,10 @@ def nodes_of_others(view: View, service: Service, slot: int) -> Iterator[str]:
 
 def backup_interrupts(volume: Volume) -> bool:
     return volumes.settings_of(volume.labels).backup_mode is not volumes.BackupMode.LIVE
+
+
+def _has_started(view: View, task: Task) -> bool:
+    return is_live(task) and task.status.state is TaskState.RUNNING and may_serve(view, task)
 
 
 def _stays(view: View, service: Service, task: Task) -> bool:

@@ -1,6 +1,7 @@
 """The simulation of a service with a quorum, which users drain, update, move and back up while nodes and members fail.
 
-After each log entry: no healthy member was stopped or paused unless a quorum of others works, and no node has two.
+After each log entry: no running member was stopped or paused unless a quorum of others works, and no node has two.
+Health checks fail only briefly here, so this includes unhealthy members.
 """
 
 from collections import Counter
@@ -84,7 +85,7 @@ class QuorumSimulation:
 
     def _check(self, commit: Commit) -> None:
         for _, item, old in commit.events:
-            if isinstance(old, Task) and _is_healthy(old) and item.desired_state > TaskState.RUNNING:
+            if isinstance(old, Task) and _runs(old) and item.desired_state > TaskState.RUNNING:
                 self._check_others("stop", item.slot)
             elif isinstance(old, Volume) and _pauses(item) and not _pauses(old) and item.labels == old.labels:
                 self._check_pause(item.slot)
@@ -101,8 +102,12 @@ class QuorumSimulation:
         assert len(others) >= self._quorum, f"the {action} of member {slot} leaves only {others}"
 
 
+def _runs(task: Task) -> bool:
+    return is_live(task) and task.status.state is TaskState.RUNNING
+
+
 def _is_healthy(task: Task) -> bool:
-    return is_live(task) and task.status.state is TaskState.RUNNING and not task.status.err
+    return _runs(task) and not task.status.err
 
 
 def _pauses(volume: Volume) -> bool:

@@ -186,6 +186,44 @@ def test_update_replaces_one_member_at_a_time_and_the_unhealthy_one_first():
     assert cluster.service(cluster.db.id).update_status.state is UpdateState.COMPLETED
 
 
+@pytest.mark.parametrize("other", ["being replaced", "lost"])
+def test_update_keeps_a_needed_member_whose_check_fails_briefly(other: str):
+    cluster = Members()
+    cluster.wait(600)
+    if other == "lost":
+        cluster.lose(3)
+    cluster.force_update(cluster.db)
+    for _ in range(3):
+        cluster.set_health(2, False)
+        cluster.wait(60)
+        cluster.set_health(2, True)
+    assert cluster.untouched() == [1, 2]
+
+
+def test_update_repairs_members_that_stay_unhealthy():
+    cluster = Members()
+    for slot in (1, 2, 3):
+        cluster.set_health(slot, False)
+    cluster.wait(60)
+    cluster.force_update(cluster.db)
+    cluster.change_leader()
+    cluster.wait(29)
+    assert cluster.untouched() == [1, 2, 3]
+    assert "has a quorum of 2" in cluster.service(cluster.db.id).update_status.message
+    cluster.wait(2)
+    assert cluster.untouched() == []
+
+
+def test_needed_member_that_is_unhealthy_is_not_drained_but_can_be_emptied():
+    cluster = Members()
+    cluster.lose(1)
+    cluster.set_health(2, False)
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.set_node(2, DRAINED)
+    cluster.command(VolumeAction.FORGET, "data-2")
+    assert 2 not in cluster.untouched()
+
+
 def test_update_waits_for_a_lost_member_and_says_so():
     cluster = Members()
     node_id = cluster.member(1).node_id
@@ -387,6 +425,7 @@ def test_revert_ends_with_the_reason_if_the_quorum_needs_an_updated_member():
     cluster.set_state("a", NodeState.DOWN)
     (task,) = cluster.store.tasks_of_node("b")
     cluster.report_status("b", task.id, replace(task.status, err="its check fails"))
+    cluster.wait(90)
     failed = release(cluster, 2, {LABEL: "2"})
     assert failed.state == State.FAILED
     assert NEEDED in failed.revert_cause.message

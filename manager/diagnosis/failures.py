@@ -7,6 +7,7 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.model import Service, Task, TaskState
 from core.words import pluralize
+from manager.diagnosis.placement import is_on_down_node
 from manager.diagnosis.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.retries import backoff_end
@@ -143,7 +144,7 @@ def _severity(view: View, slot: _Failed, now: int) -> Severity:
     newest, last = slot.newest, slot.known[-1]
     if has_failed(newest):
         return Severity.ERROR
-    if not is_live(newest) or is_fault_of_the_host(last):
+    if not is_live(newest) or is_fault_of_the_host(last) or is_on_down_node(view, newest):
         return Severity.NOTE
     if not is_running(view, newest):
         return Severity.ERROR

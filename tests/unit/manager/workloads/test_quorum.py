@@ -345,6 +345,17 @@ def test_other_service_does_not_take_a_forgotten_volume_to_the_node_of_another_m
     assert [task.node_id for task in (cluster.member(1), *cluster.live(dump.id))] == ["d", "d"]
 
 
+@pytest.mark.parametrize("seconds", [10, 3600])
+def test_earlier_crash_of_a_member_is_no_error_when_its_node_is_lost(seconds: int):
+    cluster = Members()
+    cluster.report(cluster.member(1).id, TaskState.FAILED, 1)
+    cluster.wait(10)
+    cluster.follow()
+    cluster.wait(seconds)
+    cluster.lose(1)
+    assert [(item.code, item.severity) for item in cluster.findings()] == [(Code.MEMBERS, Severity.WARNING)]
+
+
 def test_unhealthy_member_gets_no_clients_and_is_an_error_only_below_the_quorum():
     cluster = Members()
     cluster.set_health(1, False)

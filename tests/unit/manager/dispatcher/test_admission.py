@@ -60,7 +60,7 @@ async def test_manager_passes_sessions_through_the_admission(monkeypatch: pytest
         return await intercept(self, continuation, details)
 
     monkeypatch.setattr(SessionAdmission, "intercept_service", record)
-    monkeypatch.setattr(fleet, "PORT", free_port())
+    monkeypatch.setattr(fleet, "PORT", free_port(2))
     async with (
         fleet.leader(1) as (_, authority, node_ids),
         authority.credentials(node_ids[0]).channel(f"127.0.0.1:{fleet.PORT}") as channel,

@@ -175,7 +175,7 @@ def test_daemon_relay_and_router_outlive_a_task_that_takes_all_memory(machines, 
     before = machines.on(node, _OWN_PROCESSES)
     files = (f"/sys/fs/cgroup$(cut -d: -f3 /proc/{pid}/cgroup)/memory.min" for pid in before.split())
     assert [int(size) >> 20 for size in machines.on(node, f"cat {' '.join(files)}").split()] == [128, 32, 64]
-    with service(reader, "hungry", node, f"--detach busybox sh -c '{TAKE_MEMORY}'"):
+    with service(reader, "hungry", node, f"--detach --init=false busybox sh -c '{TAKE_MEMORY}'"):
         assert "(OOM)" in error_of(reader, "hungry")
     assert machines.on(node, _OWN_PROCESSES) == before
     reader.repeat(visit(node))  # the kernel may also have killed a task of the shop

@@ -28,18 +28,15 @@ _SERVE = "mkdir /www && echo hello > /www/index.html && exec httpd -f -p 80 -h /
 _IS_ORDINARY = 'test "$(cat /proc/self/oom_score_adj) $(cut -d" " -f19 /proc/self/stat)" = "0 0"'
 TAKE_MEMORY = """
 read -r _ kilobytes _ </proc/meminfo
-mkfifo /start
+mkfifo /start /filled
 for _ in $(seq 0 15000 "$kilobytes"); do dd if=/dev/zero of=/start bs=15M count=1 & done
-sleep 10
-until grep -q "oom_kill [1-9]" /sys/fs/cgroup/memory.events; do sleep 1; done </start
-wait
-sleep 30
-exit 1
+(head -c 1 >/dev/null; sleep 10; sleep 1d 3</start) </filled &
+exec dd if=/dev/zero of=/filled bs=40M count=1
 """
-"""Takes all memory while the pipe is open. Each process is smaller than the daemon, which the kernel would kill first.
+"""Takes all memory. Each process is smaller than the daemon, which the kernel would therefore kill first.
 
-The processes start beforehand: without free memory, programs start so slowly that the kernel may never kill one.
-The script ends late, because containerd misses a kill if systemd has already removed the cgroup.
+Without free memory, an emulated machine hardly runs a program. So all processes start beforehand, and the largest one
+must be the container's first, whose end lets the kernel kill the others.
 """
 _TAKE_PIDS = "(while true; do sleep 9999 & done); exec sleep 9999"
 

@@ -25,6 +25,7 @@ from tests.support.contract.cases import pid_of
 from tests.support.servers.engine_node import SLEEP, engine, make_task, node, node_on
 from tests.support.waiting import eventually
 from worker.database import MemoryDatabase
+from worker.executor.docker.containers import DockerContainers
 
 __all__ = ["engine", "node"]
 pytestmark = pytest.mark.lab
@@ -183,6 +184,22 @@ async def test_unexplained_kill_is_attributed_to_a_memory_limit(engine, node, li
         assert pid
         os.kill(pid, signal.SIGKILL)
     assert (await node.until(task, TaskState.FAILED)).err == f"task: non-zero exit (137){cause}"
+
+
+@pytest.mark.nightly
+async def test_oom_kill_that_the_engine_has_missed_is_found_in_the_kernels_log(node, monkeypatch):
+    read_details = DockerContainers._details
+
+    async def without_the_kill(self, container):
+        details = await read_details(self, container)
+        details["State"]["OOMKilled"] = False
+        return details
+
+    monkeypatch.setattr(DockerContainers, "_details", without_the_kill)
+    for command, cause in (("tail /dev/zero", ": it used more memory than its limit (OOM)"), ("true", "")):
+        task = make_task("sh", "-c", f"{command}; exit 1", resources=Resources(memory_bytes=32 << 20))
+        await node.run(task)
+        assert (await node.until(task, TaskState.FAILED)).err == f"task: non-zero exit (1){cause}"
 
 
 async def test_task_fails_if_its_container_is_removed_by_hand(engine, node):

@@ -1,6 +1,7 @@
 """`pyswarm route`: the routes of all services."""
 
 import time
+from collections.abc import Iterable, Mapping
 
 import click
 
@@ -43,19 +44,24 @@ route = Group(
 def list_routes(
     client: Client, filters: tuple[tuple[str, str], ...], template: str, no_trunc: bool, quiet: bool
 ) -> None:
-    found = unless_not_found(
-        lambda: client.get(
-            ApiPath[list[api.Route]]("/pyswarm/routes"), {"filters": filters_of(with_full_names(client, filters))}
-        )
-    )
+    found = read_routes(client, filters_of(with_full_names(client, filters)))
     if found is None:
         raise OperationFailed(f"the daemon at {client.host} has no routes: update pyswarm, and restart the daemon")
     found.sort(key=lambda item: natural_sort_key(item["Key"]))
     now, is_short = time.time(), _LISTING.is_table(template, quiet) and not no_trunc
     print_listing(_LISTING, [_row(item, now, is_short) for item in found], template, quiet)
     if not quiet:
-        problems = (problem for item in found for problem in problems_in(item["Findings"]))
-        print_warnings("; ".join(filter(None, (item["Message"], item.get("Remedy")))) for item in problems)
+        print_route_problems(found)
+
+
+def read_routes(client: Client, filters: Mapping[str, object]) -> list[api.Route] | None:
+    """Return the routes that match the filters, or None if the daemon is too old to have routes."""
+    return unless_not_found(lambda: client.get(ApiPath[list[api.Route]]("/pyswarm/routes"), {"filters": filters}))
+
+
+def print_route_problems(routes: Iterable[api.Route]) -> None:
+    problems = (problem for item in routes for problem in problems_in(item["Findings"]))
+    print_warnings("; ".join(filter(None, (item["Message"], item.get("Remedy")))) for item in problems)
 
 
 def _row(item: api.Route, now: float, is_short: bool) -> Row:

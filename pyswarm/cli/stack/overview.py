@@ -6,6 +6,7 @@ from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import quiet_option
+from pyswarm.cli.route import print_route_problems, read_routes
 from pyswarm.cli.service.listing import service_row
 from pyswarm.cli.stack.selection import SELECTION_HELP, select, selection_argument
 from pyswarm.client.connection import Client
@@ -34,6 +35,9 @@ def overview(client: Client, names: tuple[str, ...], template: str, quiet: bool)
     for service, status in found:
         if "Cause" in status:
             print_text(f"{service['Spec']['Name']}: {status['Cause']['Message']}", err=True)
+    # Visitors may get errors although all tasks run, as in maintenance.
+    if without_cause := [service["ID"] for service, status in found if "Cause" not in status]:
+        print_route_problems(read_routes(client, {"service": without_cause}) or ())
 
 
 def _row(service: api.Service, status: api.ServiceStatus) -> Row:

@@ -264,6 +264,8 @@ async def test_maintenance_lasts_until_its_end_or_the_stacks_removal(pyswarm: Py
     assert "pyswarm maintenance off shop" in status
     await stacks.deploy("shop", web=["a.test:80"], api=["c.test:80"])
     assert await in_maintenance() == ["a.test", "c.test"]
+    assert (await pyswarm("ps", "shop")).stderr.count("pyswarm maintenance off shop") == 1
+    assert "maintenance" not in (await pyswarm("ps", "blog")).stderr
 
     await pyswarm("maintenance", "on", "blog")
     await pyswarm("maintenance", "off", "shop")

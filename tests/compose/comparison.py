@@ -21,6 +21,8 @@ OUTCOMES: Counter[str] = Counter()
 _VERSION_3 = re.compile(r"""^version: *["']?3.*$""", re.MULTILINE)
 _INDENTED_AFTER_BREAK = re.compile(r'"(\\n)+ ')
 """Compose prints such a value as YAML that has lost the space, also for Compose itself."""
+_DOLLAR_IN_KEY = re.compile(r'^ *".*\$.*": ', re.MULTILINE)
+"""Compose prints it as `$$`, and reads that as two dollars, because keys are not interpolated."""
 
 
 def without_version(text: str) -> str:
@@ -56,7 +58,7 @@ def compare(
         if found := list(differences(ours, of_compose(printed))):
             return found
         outputs = {"Compose": _output(command, folder, environment), "pyswarm": compose_file(stack, escape=True)}
-        if _INDENTED_AFTER_BREAK.search(in_json):
+        if _INDENTED_AFTER_BREAK.search(in_json) or _DOLLAR_IN_KEY.search(in_json):
             del outputs["Compose"]
         for program, text in outputs.items():
             try:

@@ -329,6 +329,7 @@ def test_env_files_and_label_files(one, two, key):
 
 @generated
 @given(ENV_TEXTS)
+@example("A:$B=1\n")
 def test_dot_env_and_raw_format(text):
     files = project(command=["${A-unset}", "${B-unset}", "${C-unset}", "$SET"], environment=["a.b-c"])
     check(".env", {**files, ".env": text})

@@ -20,7 +20,10 @@ NOT_FOR_HELP = HEAVY | {"http.client", "importlib.metadata", "ssl"}
 _PROGRAM = """
 import os
 import sys
-from pyswarm.cli.main import main
+from pyswarm.cli.main import cli, main
+first_word, *others = {command.split()[0] for command in sys.argv[1:]}
+if not others:
+    cli.get_command(None, first_word)
 for command in sys.argv[1:]:
     if os.fork():
         os.wait()

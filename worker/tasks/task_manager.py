@@ -15,7 +15,7 @@ from core.settings.service import settings_of
 from core.settings.teams import limits_of
 from worker.executor import Controller, machine
 from worker.executor.containers import StartError
-from worker.task_errors import BlockedError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
+from worker.task_errors import BlockedError, ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
 from worker.tasks.groups import Groups
 
 RETRY_DELAY = 1.0
@@ -213,10 +213,11 @@ class TaskManager:
 
     def _fail(self, reason: str, error: Exception) -> None:
         """Report the task's failure, with the facts by which the managers judge whether the node has caused it."""
-        status = machine.failed(self.status, reason, self.controller.observed, self._clock.now())
         shortage = self._shortage()
         if isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
             shortage = Shortage.MEMORY  # the kill has freed the memory, so no measurement shows this
+            reason = str(ExitError(error.code, "its node ran out of memory (OOM)"))
+        status = machine.failed(self.status, reason, self.controller.observed, self._clock.now())
         self._set_status(replace(status, shortage=shortage, start_failed=isinstance(error, StartError)))
 
     def _report_delay(self, step: machine.Step, reason: str) -> None:

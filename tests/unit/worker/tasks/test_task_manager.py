@@ -68,6 +68,7 @@ async def test_failure_says_whether_the_host_lacked_memory_and_whether_the_start
     watched.manager.controller.start = AsyncMock(side_effect=error)
     status = await watched.until(S.FAILED)
     assert (status.shortage, status.start_failed) == expected
+    assert status.err == ("task: non-zero exit (137): its node ran out of memory (OOM)" if expected[0] else str(error))
 
 
 async def test_AGT_01_every_state_is_reported():

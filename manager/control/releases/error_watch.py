@@ -39,13 +39,23 @@ def excess_of_errors(counts: RouteCounts, before: ReleaseWatch) -> str:
     if errors < _FEWEST_ERRORS:
         return ""
     message = f"{errors} of {counts.requests} requests to the stack's routes got a 5xx status with the new version"
+    if before.requests_before:
+        message += f", and {before.errors_before} of {before.requests_before} before"
+    # After only a few requests, no rise is significant.
+    has_broken = counts.mostly_fail and not _was_failing(before)
+    return message if has_broken or _has_clear_rise(counts, before) else ""
+
+
+def _was_failing(before: ReleaseWatch) -> bool:
+    return before.errors_before > _FAILING_SHARE * before.requests_before
+
+
+def _has_clear_rise(counts: RouteCounts, before: ReleaseWatch) -> bool:
     if not before.requests_before:
-        return message if counts.mostly_fail else ""
-    if errors / counts.requests - before.errors_before / before.requests_before < _LEAST_RISE:
-        return ""
-    if not is_clearly_worse(errors, counts.requests, before.errors_before, before.requests_before):
-        return ""
-    return f"{message}, and {before.errors_before} of {before.requests_before} before"
+        return False
+    if counts.server_errors / counts.requests - before.errors_before / before.requests_before < _LEAST_RISE:
+        return False
+    return is_clearly_worse(counts.server_errors, counts.requests, before.errors_before, before.requests_before)
 
 
 def is_disturbed(disturbed_at: int, now: int) -> bool:
@@ -61,7 +71,7 @@ class ErrorWatch:
         self.ends_at = now + duration
         self._duration = duration
         self._before = before
-        self._was_failing = before.errors_before > _FAILING_SHARE * before.requests_before
+        self._was_failing = _was_failing(before)
         delay = _RECOVERY if follows_outage or self._was_failing else REPORT_DELAY
         self._counts_from = now + min(delay, duration // 2)
         self._totals: Mapping[str, RouteCounts] = {}

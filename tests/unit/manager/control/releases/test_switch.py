@@ -413,6 +413,14 @@ def test_new_leader_watches_the_errors_again_with_the_stored_counts(site: Site):
     assert "and 0 of 200 before" in site.finish(2).cause.message
 
 
+@pytest.mark.parametrize("visits", [0, 1, 2, 3])
+def test_release_that_fails_most_requests_is_reverted_however_few_came_before(site: Site, visits: int):
+    site.request("web", visits)
+    site.send(web("web:2"))
+    serve(site, 2, "web", errors=3)
+    assert site.finish(2).state == State.REVERTED
+
+
 @pytest.mark.parametrize("rate", [1, 5, 20, 200])
 def test_100_good_releases_of_a_site_with_2_percent_errors_are_not_reverted(site: Site, rate: int):
     rng = Random(rate)

@@ -21,7 +21,9 @@ x-dump: &dump
 x-members: &members
   replicas: 3
   labels: {pyswarm.quorum: "2"}
-  update_config: {delay: 5s} # lets Patroni choose a new synchronous replica
+  # Before the next member stops, Patroni chooses a new synchronous replica, and two health checks of the others end.
+  update_config: &pace {delay: 20s}
+  rollback_config: *pace
 
 services:
   db: # forwards each connection to the primary

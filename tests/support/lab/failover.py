@@ -113,8 +113,12 @@ class Site:
         began = time.strftime("%X")
         with steady_writes(self.upload) as writes:
             writes.wait_until_steady()
-            yield writes
-            writes.wait_until_steady()
+            try:
+                yield writes
+                writes.wait_until_steady()
+            except AssertionError:
+                self._print_members()
+                raise
         print(f"== {began} {event}: {writes.summary()}", flush=True)
 
     def check_uploads(self) -> None:
@@ -131,6 +135,12 @@ class Site:
             assert (self._bucket.folder / key).read_bytes() == content, key
         key, content = uploads.popitem()
         assert self._request("GET", f"/uploads/{key}") == content
+
+    def _print_members(self) -> None:
+        """Print the history and the log of the database's members, which the daemons' logs lack."""
+        for command in ("history", "logs --timestamps --since 10m"):
+            result = pyswarm(f"--host {self._manager()} service {command} {POSTGRES}")
+            print(result.stdout, result.stderr)
 
     def _request(self, method: str, path: str, body: bytes = b"", address: str = "") -> bytes:
         target = (address, 443) if address else ("127.0.0.1", self._balancer.port)

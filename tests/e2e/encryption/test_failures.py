@@ -6,6 +6,7 @@ import socket
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
@@ -69,6 +70,10 @@ def namespaces(host: Host) -> list[str]:
 
 
 def test_first_connections_of_new_tasks_succeed_and_are_encrypted(cluster: Cluster) -> None:
+    def has_response(service: str) -> bool:
+        # w2 opens a new session to report the NAT's lost packets, which can interrupt a log.
+        return "secret" in cluster.pyswarm("m1", "service", "logs", service, check=False)
+
     script = f"echo {MARKER.decode()} | nc -w 4 first 90 | grep secret && exec sleep 1000"
     cluster.pyswarm("m1", "network", "create", "--opt=encrypted", "new")
     create = ("service", "create", "--network=new", "--restart-condition=none", "--stop-grace-period=1s")
@@ -77,9 +82,7 @@ def test_first_connections_of_new_tasks_succeed_and_are_encrypted(cluster: Clust
         for node in ("w1", "w2"):
             flags = (f"--name=from-{node}", f"--constraint=node.hostname=={node}", "--detach")
             cluster.pyswarm("m1", *create, *flags, "busybox", "sh", "-c", script)
-            wait_for(
-                "the response", lambda name=f"from-{node}": "secret" in cluster.pyswarm("m1", "service", "logs", name)
-            )
+            wait_for("the response", partial(has_response, f"from-{node}"))
     assert (capture.count(MARKER), capture.vxlan_data()) == (0, [])
     cluster.pyswarm("m1", "service", "rm", "first", "from-w1", "from-w2")
 

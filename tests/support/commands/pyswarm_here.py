@@ -14,7 +14,8 @@ from tests.support.commands.docker_cli import Result
 
 def pyswarm(arguments: str, stdin: str = "") -> Result:
     print_once.cache_clear()
-    out, err = io.TextIOWrapper(io.BytesIO(), "utf-8"), io.StringIO()
+    out = io.TextIOWrapper(io.BytesIO(), "utf-8")
+    err = io.TextIOWrapper(io.BytesIO(), "utf-8", errors="backslashreplace", newline="")
     with pytest.MonkeyPatch.context() as patch, redirect_stdout(out), redirect_stderr(err):
         patch.delenv("CI", raising=False)  # deployments from CI have further checks
         patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin.encode())))
@@ -22,4 +23,5 @@ def pyswarm(arguments: str, stdin: str = "") -> Result:
         with pytest.raises(SystemExit) as ended:
             main()
     out.seek(0)
-    return Result(int(ended.value.code or 0), out.read(), err.getvalue())
+    err.seek(0)
+    return Result(int(ended.value.code or 0), out.read(), err.read())

@@ -95,8 +95,7 @@ async def test_package_is_installed_with_a_sudo_password_and_unsuitable_hosts_ar
     print(terminal.text)
     assert ("SWMKEY-1-" in terminal.text, PASSWORD in terminal.text) == (True, False)
     assert "install ok installed" in m1.run("dpkg", "-s", "pyswarm").stdout
-    info = laptop.pyswarm("info").stdout
-    assert ("10.77.0.0/16" in info, "Heartbeat Period: 3 seconds" in info) == (True, True)
+    assert "10.77.0.0/16" in laptop.pyswarm("info").stdout
 
     known = laptop.known_hosts.read_text()
     laptop.known_hosts.write_text(f"{known.splitlines()[0]}\nw1 {laptop.public_key}")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from core.settings.routes import ROUTER_NAME
-from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.route_load import route_load
 from tests.support.lab.routes import backend_flags, compose_backend, create_backend, wait_for_status
 from tests.support.lab.stored_images import engine_images
@@ -102,8 +102,10 @@ def test_router_follows_drained_and_lost_nodes(tmp_path: Path) -> None:
             load.wait_for_more()
         assert load.failures == []
         cluster.host("m3").poweroff()
-        wait_for_one_task_on_each(cluster, "m1", "m2")
+        wait_for("m3 is down", ignoring_errors(lambda: cluster.nodes()["m3"]["Status"]["State"] == "down"))
         wait_for_status(cluster.host("m2"), URL)
+        cluster.pyswarm("m1", "node", "update", "--availability=drain", "m3")  # else its router waits for five minutes
+        wait_for_one_task_on_each(cluster, "m1", "m2")
         cluster.pyswarm("m1", "stack", "rm", "shop")
         wait_for("the router is removed", lambda: not cluster.api("m1").get("/services"))
 

@@ -16,7 +16,7 @@ from tests.support.lab.backups import (
 )
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.databases import DATA, Database, postgres_cluster, postgres_flags
-from tests.support.lab.moves import catch
+from tests.support.lab.moves import catch, inspect
 from tests.support.servers.repositories import CREDENTIALS, PASSWORD
 from tests.support.waiting import wait_for
 
@@ -47,7 +47,7 @@ def test_database_runs_again_if_the_daemon_is_killed_in_the_pause(cluster, datab
         catch("the container is paused", lambda: cluster.containers(home, status=["paused"]))
         os.kill(daemon, signal.SIGKILL)
         writer.check()
-        check_failure_is_shown(cluster, f"{home} is down")
+        wait_for(f"{home} is down", lambda: inspect(cluster, VOLUME)["NodeState"] == "down")
         assert not [command for command in cluster.host(home).processes().values() if "rsync" in command]
         cluster.start_daemons(home)
         wait_for_recovery(cluster)
@@ -61,6 +61,7 @@ def test_database_keeps_its_rows_if_the_power_is_cut_in_the_pause(cluster, datab
         cluster.pyswarm("m1", "volume", "backup", "--detach", VOLUME)
         catch("the container is paused", lambda: cluster.containers(home.name, status=["paused"]))
         home.poweroff()
+        check_failure_is_shown(cluster, f"{home.name} is down")
         home.boot()
         wait_for_recovery(cluster)
         writer.check()

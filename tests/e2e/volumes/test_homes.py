@@ -233,13 +233,14 @@ def test_services_without_bound_volumes_fail_over(cluster: Cluster, client: Comm
     lost = cluster.nodes()["w1"]["ID"]
     cluster.host("w1").poweroff()
     wait_for_state(cluster, "w1", "down")
-    for name, count in (expected | {"global": 2}).items():
+    del expected["global"]  # its task waits for the node
+    for name, count in expected.items():
         wait_for(
             f"{name} runs on the other nodes",
             lambda name=name, count=count: [t["NodeID"] != lost for t in cluster.running(name)] == [True] * count,
         )
-    created = {task["CreatedAt"] for name in expected.keys() - {"global"} for task in cluster.running(name)}
-    assert len(created) == 1, "all tasks must be replaced together with that of the service without a volume"
+    created = {task["CreatedAt"] for name in ("db", "plain", "options") for task in cluster.running(name)}
+    assert len(created) == 1, "single tasks must be replaced together with that of the service without a volume"
     assert database.is_empty()
     assert volumes(cluster) == {}
     power_on(cluster, "w1")

@@ -11,6 +11,8 @@ import dns.message
 import dns.query
 import pytest
 
+from core.clock import SECOND
+from core.timing import LONGEST_NODE_WAIT
 from pyswarm.tools.dev import Host
 from tests.support.data.passwords import BCRYPT, TWO
 from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, new_hosts
@@ -217,7 +219,9 @@ def test_a_wildcard_is_validated_by_a_job_also_if_the_leader_dies_with_the_job(c
         set_others("active")
         orders = pebble.orders
         leader.poweroff()
-        wait_for_status(cluster.host("w1"), "https://any.example.org/", ca=pebble.root)
+        timeout = LONGEST_NODE_WAIT / SECOND + 120
+        url = "https://any.example.org/"
+        wait_for(f"{url} responds", lambda: curl(cluster.host("w1"), url, ca=pebble.root).status == 200, timeout)
         wait_for("the job is removed", ignoring_errors(lambda: not jobs(follower)))
         assert (records(), pebble.orders) == ([], orders)
         power_on(cluster, leader)

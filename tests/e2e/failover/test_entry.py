@@ -8,6 +8,7 @@ import pytest
 
 from core.settings.routes import HEALTH_PATH, ROUTER_NAME
 from tests.support.lab.cluster import CONFIG, PYSWARM, Cluster, new_hosts
+from tests.support.lab.containers import containers
 from tests.support.lab.failover import partition
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.lab.routes import curl
@@ -38,9 +39,9 @@ def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def balancer(hosts: Cluster) -> Iterator[Balancer]:
     """Yield a balancer, once all nodes work."""
-    for service in ("shop_web", "entry_keepalived"):
+    for service in ("shop_web", "entry_keepalived", ROUTER_NAME):
+        containers(hosts, service, len(NODES))  # after a reboot, the managers first list the lost tasks as running
         hosts.wait_running(service, len(NODES))
-    wait_for("each node has a router", lambda: len({task["NodeID"] for task in hosts.running(ROUTER_NAME)}) == 3)
     with run_balancer([host.address for host in hosts.hosts]) as balancer:
         wait_for("all nodes are healthy", lambda: len(balancer.healthy()) == len(NODES))
         wait_for("one node has the address", lambda: len(holders(hosts)) == 1)

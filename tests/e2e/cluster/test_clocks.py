@@ -48,7 +48,7 @@ def test_sessions_and_leader_survive_clock_jumps_of_an_hour(clocks: Cluster) -> 
             sessions = wait_for("no new session is opened", lambda leader=leader: _settled_sessions(clocks, leader))
             for offset in (HOUR, 0):  # one jump forward and one back
                 _jump(clocks, offset, leader)
-            assert _registered(clocks, leader) == sessions
+            assert clocks.sessions(leader) == sessions
             break
         for host in clocks.hosts:
             _set(clocks, host.name, 0)
@@ -140,17 +140,12 @@ def _set(cluster: Cluster, name: str, offset: int) -> None:
     new.replace(clock)
 
 
-def _registered(cluster: Cluster, leader: str) -> int:
-    """Return how many sessions (connections of nodes) the leader has opened so far."""
-    return cluster.host(leader).path("/var/log/pyswarm.log").read_text().count("node registered")
-
-
 def _settled_sessions(cluster: Cluster, leader: str) -> int:
     """Return the number of opened sessions, or 0 if another session is opened meanwhile."""
-    count = _registered(cluster, leader)
+    count = cluster.sessions(leader)
     time.sleep(SILENCE)
     cluster.wait_ready(4, leader)
-    return count if _registered(cluster, leader) == count else 0
+    return count if cluster.sessions(leader) == count else 0
 
 
 def _expires(cluster: Cluster, name: str) -> int:

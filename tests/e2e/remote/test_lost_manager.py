@@ -297,7 +297,10 @@ def test_timeout_holds_if_no_manager_responds(cluster, new_user):
 
 def test_log_goes_on_after_its_node_was_silent(cluster, new_user):
     log = new_user("socket", "m1").follow_log()
+    leader = cluster.leader()
+    sessions_before = cluster.sessions(leader, "w1")
     with stopped(cluster, "w1"):
         wait_for("w1 is down", lambda: cluster.nodes()["w1"]["Status"]["State"] == "down")
     check_log_goes_on(log)
-    assert log.errors.count("incomplete log from node w1") == 1, log.errors
+    ended_sessions = cluster.sessions(leader, "w1") - sessions_before  # a node that returns may connect twice
+    assert 1 <= log.errors.count("incomplete log from node w1") <= ended_sessions, log.errors

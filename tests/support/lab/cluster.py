@@ -183,6 +183,11 @@ class Cluster:
 
         wait_for(f"{count} ready nodes", ignoring_errors(ready))
 
+    def sessions(self, manager: str, node: str = "") -> int:
+        """Return how many sessions the manager has opened so far: with `node`, or with all nodes."""
+        lines = self.host(manager).path("/var/log/pyswarm.log").read_text().splitlines()
+        return sum("node registered" in line and f"hostname={node}" in line for line in lines)
+
     def leader(self) -> str:
         def ask() -> str:
             for host in self.hosts:

@@ -182,8 +182,13 @@ def test_start_first_task_serves_until_its_slow_replacement_is_ready(shop: Shop,
         assert new.stopped is None
 
 
-def test_drain_fails_no_request_of_a_start_first_service_with_one_replica(shop: Shop, engines: EngineLog) -> None:
-    shop.deploy({"web": site("sleep 3; " + cgi("sleep ${QUERY_STRING:-0}; echo; echo done"))})
+def test_drain_fails_no_request_of_a_start_first_service_with_one_replica(
+    shop: Shop, engines: EngineLog, request: pytest.FixtureRequest
+) -> None:
+    service = site("sleep 3; " + cgi("sleep ${QUERY_STRING:-0}; echo; echo done"))
+    if request.node.callspec.params["nodes"] == "released_workers":
+        service["stop_grace_period"] = "15s"  # these workers know no drain timeout
+    shop.deploy({"web": service})
     drained = engines.wait_for("shop_web").host
     try:
         with visitors(shop.cluster, "/", "/cgi-bin/index.cgi?12"):

@@ -271,8 +271,12 @@ def test_input_has_no_end_if_the_nodes_daemon_stops(cluster, way, command):
     with way.start(*command, way.service, *IMPORT) as process:
         shell(cluster, way, "test -e /data/input")
         cluster.stop_daemon(host)
+        if "run" in command and host != "m1":  # the manager waits for the job's exit code
+            assert any(b"The command may still run" in line for line in process.stderr)
+        else:
+            process.wait()
+        cluster.start_daemons(host)
         assert process.wait() != 0
-    cluster.start_daemons(host)
     shell(cluster, way, "true")
     for job in jobs(cluster):
         cluster.pyswarm("m1", "service", "rm", job)

@@ -5,6 +5,8 @@ import urllib.request
 
 import pytest
 
+NAME = "composed"
+"""No other client uses this name, because Docker removes a stack's network only after a delay."""
 PROJECT = """
 services:
   web:
@@ -26,7 +28,7 @@ def compose(tmp_path):
     (tmp_path / "docker-compose.yml").write_text("version: '3.8'" + PROJECT)
 
     def run(*arguments):
-        command = ["docker-compose", "-p", "sample", *arguments]
+        command = ["docker-compose", "-p", NAME, *arguments]
         done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
         assert done.returncode == 0, done.stderr
         return done.stdout
@@ -60,4 +62,4 @@ def test_down_removes_containers_networks_and_volumes(compose):
             ["docker", kind, "ls", *arguments, "--format", "{{json .}}"], capture_output=True, text=True
         )
         assert listed.returncode == 0, listed.stderr
-        assert "sample" not in listed.stdout
+        assert NAME not in listed.stdout

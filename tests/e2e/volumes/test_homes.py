@@ -239,6 +239,7 @@ def test_services_without_bound_volumes_fail_over(cluster: Cluster, client: Comm
             f"{name} runs on the other nodes",
             lambda name=name, count=count: [t["NodeID"] != lost for t in cluster.running(name)] == [True] * count,
         )
+    assert sum(task["NodeID"] != lost for task in cluster.running("global")) == 2
     created = {task["CreatedAt"] for name in ("db", "plain", "options") for task in cluster.running(name)}
     assert len(created) == 1, "single tasks must be replaced together with that of the service without a volume"
     assert database.is_empty()

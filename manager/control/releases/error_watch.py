@@ -41,7 +41,7 @@ def excess_of_errors(counts: RouteCounts, before: ReleaseWatch) -> str:
     message = f"{errors} of {counts.requests} requests to the stack's routes got a 5xx status with the new version"
     if before.requests_before:
         message += f", and {before.errors_before} of {before.requests_before} before"
-    # After only a few requests, no rise is significant.
+    # With only a few requests before the release, even a large rise may not be significant.
     has_broken = counts.mostly_fail and not _was_failing(before)
     return message if has_broken or _has_clear_rise(counts, before) else ""
 

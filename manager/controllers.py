@@ -20,15 +20,15 @@ from manager.orchestrator import (
     UpdateSupervisor,
     VersionReaper,
 )
-from manager.routing.canary import CanarySupervisor, Traffic
 from manager.routing.certificates.keeper import CertificateKeeper
 from manager.routing.router_keeper import RouterKeeper
-from manager.routing.traffic import ServiceTraffic
+from manager.routing.traffic import ServiceTraffic, Traffic
 from manager.scheduler import Scheduler
 from manager.state.controller_runner import Controller
 from manager.storage.paths.keeper import PathKeeper
 from manager.storage.placement import DataPlacement
 from manager.storage.volumes.keeper import VolumeKeeper
+from manager.trials.supervisor import TrialSupervisor
 from manager.workloads.autoscaler.controller import Autoscaler
 from manager.workloads.autoscaler.readings import Readings
 from manager.workloads.cron import CronScheduler
@@ -53,7 +53,7 @@ def new_controllers(
         PathKeeper(ids),
         RouterKeeper(ids),
         Autoscaler(readings or Readings(), traffic, is_suspect),
-        CanarySupervisor(ids, traffic),
+        TrialSupervisor(ids, traffic),
         ReplicatedOrchestrator(ids),
         Mover(ids),
         GlobalOrchestrator(ids),

@@ -2310,7 +2310,7 @@ class UpdateStatus(_message.Message):
 Global___UpdateStatus: _TypeAlias = UpdateStatus  # noqa: Y015
 
 @_typing.final
-class CanaryStatus(_message.Message):
+class Trial(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     OLD_VERSION_FIELD_NUMBER: _builtins.int
@@ -2360,7 +2360,7 @@ class CanaryStatus(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___CanaryStatus: _TypeAlias = CanaryStatus  # noqa: Y015
+Global___Trial: _TypeAlias = Trial  # noqa: Y015
 
 @_typing.final
 class AutoscaleStep(_message.Message):
@@ -2576,7 +2576,7 @@ class Service(_message.Message):
     REBALANCE_FIELD_NUMBER: _builtins.int
     WAIT_REASON_FIELD_NUMBER: _builtins.int
     CHANGED_BY_FIELD_NUMBER: _builtins.int
-    CANARY_FIELD_NUMBER: _builtins.int
+    TRIAL_FIELD_NUMBER: _builtins.int
     CRON_FIELD_NUMBER: _builtins.int
     AUTOSCALE_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
@@ -2604,7 +2604,7 @@ class Service(_message.Message):
     @_builtins.property
     def rebalance(self) -> Global___Rebalance: ...
     @_builtins.property
-    def canary(self) -> Global___CanaryStatus: ...
+    def trial(self) -> Global___Trial: ...
     @_builtins.property
     def cron(self) -> Global___CronStatus: ...
     @_builtins.property
@@ -2626,16 +2626,16 @@ class Service(_message.Message):
         rebalance: Global___Rebalance | None = ...,
         wait_reason: _builtins.str = ...,
         changed_by: _builtins.str = ...,
-        canary: Global___CanaryStatus | None = ...,
+        trial: Global___Trial | None = ...,
         cron: Global___CronStatus | None = ...,
         autoscale: Global___AutoscaleStep | None = ...,
         release: Global___ReleaseMark | None = ...,
         halted: _builtins.bool = ...,
         is_passive: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "trial", b"trial", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "id", b"id", "is_passive", b"is_passive", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "id", b"id", "is_passive", b"is_passive", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "trial", b"trial", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2908,7 +2908,7 @@ class Task(_message.Message):
     ADDRESSES_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     FAILURES_FIELD_NUMBER: _builtins.int
-    IS_CANARY_FIELD_NUMBER: _builtins.int
+    IS_ON_TRIAL_FIELD_NUMBER: _builtins.int
     SCHEDULED_AT_FIELD_NUMBER: _builtins.int
     MAIN_FIELD_NUMBER: _builtins.int
     PEERS_FIELD_NUMBER: _builtins.int
@@ -2924,7 +2924,7 @@ class Task(_message.Message):
     spec_version: _builtins.int
     desired_state: _builtins.int
     job_iteration: _builtins.int
-    is_canary: _builtins.bool
+    is_on_trial: _builtins.bool
     scheduled_at: _builtins.int
     log_limit: _builtins.int
     is_leaving: _builtins.bool
@@ -2969,7 +2969,7 @@ class Task(_message.Message):
         addresses: _abc.Iterable[Global___NetworkAddress] | None = ...,
         volumes: _abc.Iterable[Global___VolumeClaim] | None = ...,
         failures: Global___FailureStreak | None = ...,
-        is_canary: _builtins.bool = ...,
+        is_on_trial: _builtins.bool = ...,
         scheduled_at: _builtins.int = ...,
         main: Global___MainTask | None = ...,
         peers: Global___Peers | None = ...,
@@ -2980,7 +2980,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_canary", b"is_canary", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015

@@ -134,7 +134,6 @@ from core.model.states import (
     UpdateState,
 )
 from core.model.status import (
-    CanaryStatus,
     ContainerStatus,
     HiddenFiles,
     JobStatus,
@@ -148,6 +147,7 @@ from core.model.status import (
     Readiness,
     Shortage,
     TaskStatus,
+    Trial,
     UpdateStatus,
 )
 from core.model.task import FailureStreak, MainTask, Peers, Task
@@ -194,7 +194,6 @@ __all__ = [
     "Binding",
     "Blob",
     "CachedImage",
-    "CanaryStatus",
     "Certificate",
     "CertificateSpec",
     "Cluster",
@@ -349,6 +348,7 @@ __all__ = [
     "Token",
     "TokenChange",
     "TransferStep",
+    "Trial",
     "Ulimit",
     "UpdateConfig",
     "UpdateOrder",

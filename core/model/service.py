@@ -9,7 +9,7 @@ from core.model.network import NetworkAddress
 from core.model.releases import ReleaseMark
 from core.model.spec import PortConfig, ServiceSpec
 from core.model.states import UpdateOrder
-from core.model.status import CanaryStatus, JobStatus, UpdateStatus
+from core.model.status import JobStatus, Trial, UpdateStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +56,8 @@ class Service:
 
     Empty if unknown.
     """
-    canary: CanaryStatus | None = None
-    """Set from the start of a canary update until its promotion or rollback."""
+    trial: Trial | None = None
+    """Set from the start of a switch or a canary update until its promotion or rollback."""
     cron: CronStatus | None = None
     """Set if the service is a cron job."""
     autoscale: AutoscaleStep | None = None

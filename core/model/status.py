@@ -169,8 +169,8 @@ class UpdateStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class CanaryStatus:
-    """The progress of a canary update. The old tasks have the service's `previous_spec`."""
+class Trial:
+    """The progress of a switch or a canary update: new tasks run beside the old ones, which have `previous_spec`."""
 
     old_version: int = 0
     """The spec version of replacements for old tasks."""

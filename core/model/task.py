@@ -87,8 +87,8 @@ class Task:
     """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
     is_excused: bool = False
     """Whether the task's failure does not count against its release. See `manager.orchestrator.retries`."""
-    is_canary: bool = False
-    """Whether the task belongs to a canary update that was not promoted. See `manager.queries.clients`."""
+    is_on_trial: bool = False
+    """Whether the task is a new task of a switch or canary update, and was not promoted. See `manager.trials`."""
     scheduled_at: int = 0
     """The scheduled time of the cron job's run to which the task belongs."""
     main: MainTask | None = None

@@ -88,5 +88,5 @@ valid_canary = FAMILY.valid
 
 
 def share_of(service: "Service") -> int:
-    """Return the percentage of the routes' requests for the service's tasks that have `Task.is_canary`."""
-    return service.canary.share if service.canary is not None else 0
+    """Return the percentage of the routes' requests for the service's tasks that have `Task.is_on_trial`."""
+    return service.trial.share if service.trial is not None else 0

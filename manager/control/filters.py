@@ -190,7 +190,7 @@ def _is_current(view: View, task: Task) -> bool:
     No task is current during a canary update, so that Docker's commands wait for its outcome.
     """
     service = view.service(task.service_id)
-    if service is None or service.canary is not None or task.job_iteration != iteration_of(service):
+    if service is None or service.trial is not None or task.job_iteration != iteration_of(service):
         return False
     return not is_dirty(view, task, service)
 

@@ -27,12 +27,12 @@ from manager.control.services import with_spec
 from manager.control.superseding import note_change
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.teams import shown_beside
-from manager.routing.canary_status import store_update
 from manager.routing.certificates.secret_checks import uses_of
 from manager.routing.passwords import protected_by
 from manager.state.store import Transaction, View, lookup
 from manager.teams import policy
 from manager.teams.quota import within_quota
+from manager.trials.status import store_update
 
 _MAX_CHANGE = 512 << 10
 """The maximum size of one transaction's changes in bytes. An entry of the Raft log can have 1 MiB."""

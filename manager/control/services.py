@@ -33,8 +33,6 @@ from manager.queries.handover import may_share_ports
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
 from manager.queries.tasks import want
-from manager.routing.canary_checks import check_canary
-from manager.routing.canary_status import stop_canaries, store_update
 from manager.routing.ports import own_ports, ports_of
 from manager.routing.route_checks import SpecChange, check_routes, with_route_ports
 from manager.routing.router_commands import refuse_router, refuse_router_name
@@ -43,6 +41,8 @@ from manager.storage.paths.commands import check_limit
 from manager.storage.volumes.checks import check_label_levels
 from manager.teams import policy
 from manager.teams.quota import within_quota
+from manager.trials.canary_checks import check_canary
+from manager.trials.status import stop_new_tasks, store_update
 from manager.workloads.autoscaler.checks import check_autoscale
 from manager.workloads.job_checks import check_cron, created_job, updated_job
 from manager.workloads.quorum_checks import check_quorum
@@ -160,9 +160,9 @@ def restore_spec(tx: Transaction, service: Service, previous: ServiceSpec, now: 
         tx.update(updated_job(tx, service, with_spec(service, previous, None, by), now, is_rollback=True))
         return
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=REQUESTED_ROLLBACK)
-    stop_canaries(tx, service)
+    stop_new_tasks(tx, service)
     spec = with_kept_replicas(previous, service.spec)
-    tx.update(replace(with_spec(service, spec, status, by), canary=None))
+    tx.update(replace(with_spec(service, spec, status, by), trial=None))
     check_routes(tx, [SpecChange(previous, service.spec)], now, with_stack)
 
 

@@ -69,7 +69,7 @@ def note_change(tx: Transaction, before: Service | None, after: Service | None, 
         set_expiry(tx, stack, None)  # a new stack must not inherit the ttl of a removed one
     if before and after and before.job_status == after.job_status and has_same_settings(before.spec, after.spec):
         is_released = release is not None and before.release is not None and before.release.id == release.id
-        if is_released and before.canary is None and state_of(before) not in HALTED:
+        if is_released and before.trial is None and state_of(before) not in HALTED:
             tx.change(after, update_status=before.update_status, previous_spec=_scaled(before, after))
         return
     if after is not None and after.release is not None:

@@ -32,12 +32,12 @@ from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Sev
 from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark
 from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
+from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_trial
 from manager.queries.waits import lost_migration, unknown_end
-from manager.routing.canary import awaited
 from manager.state.store import View
 from manager.storage.volumes import findings
 from manager.teams import policy
+from manager.trials.canary import awaited
 from manager.workloads.cron_findings import of_cron_job
 
 _ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK, Code.KILLED, Code.OUT_OF_MEMORY)
@@ -52,7 +52,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         return about(subject_of(service), [stopped])
     missing = [task for task in live if quorum.is_missing(view, service, task, now)]
     live = [task for task in live if task not in missing]
-    stable = sidecars.in_run_of_main(view, without_canary(service))
+    stable = sidecars.in_run_of_main(view, without_trial(service))
     if service.halted:
         ended = _halted(view, service)
     elif is_sidecar(service):

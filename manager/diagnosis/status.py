@@ -33,8 +33,8 @@ from manager.queries.tasks import (
     replicas_of,
 )
 from manager.queries.waits import runs_to_its_end
-from manager.routing.canary import awaited
 from manager.state.store import View
+from manager.trials.canary import awaited
 
 _EXITED_WITH_0 = "the command exited with 0; to run it as a job, use --mode replicated-job"
 _SHORTEST_REJECTION = 30 * SECOND
@@ -150,7 +150,7 @@ def _total(service: Service, slots: Sequence[Slot]) -> int:
 
 
 def _phase(service: Service, slots: Sequence[Slot], done: int, total: int) -> Phase:
-    if service.canary is not None and not service.canary.is_switch:
+    if service.trial is not None and not service.trial.is_switch:
         return Phase.CANARY
     if phase := _OF_UPDATES.get(state_of(service)):
         return phase

@@ -84,7 +84,7 @@ def service_changes(view: View, proposal: Proposal) -> Iterator[ServiceChange]:
 def promotions(view: View, proposal: Proposal) -> Iterator[tuple[Service, Service]]:
     """Yield each promoted service with the spec of its old tasks, and with that of its canaries."""
     for service in services_named(view, proposal.promoted):
-        if service.canary is not None and service.previous_spec is not None:
+        if service.trial is not None and service.previous_spec is not None:
             yield replace(service, spec=service.previous_spec), service
 
 

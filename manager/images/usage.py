@@ -161,7 +161,7 @@ def _uses(view: View) -> Iterator[_Use]:
 
 
 def _need_of_previous(service: Service) -> Need:
-    return Need.CURRENT if is_unfinished(service) or service.canary is not None else Need.PREVIOUS_SPEC
+    return Need.CURRENT if is_unfinished(service) or service.trial is not None else Need.PREVIOUS_SPEC
 
 
 def _need_of_release(view: View, release: Release) -> Need:

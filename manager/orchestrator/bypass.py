@@ -56,11 +56,11 @@ class Bypasses:
     def _process(self, tx: Transaction, service_id: str, limit: int) -> None:
         task_ids = self._stranded.pop(service_id, set())
         tasks = [task for task in map(tx.task, sorted(task_ids)) if task is not None and is_live(task)]
-        versions = {task.is_canary for task in tasks}
-        served = {is_canary for is_canary in versions if _has_healthy_task(tx, service_id, is_canary)}
+        versions = {task.is_on_trial for task in tasks}
+        served = {is_on_trial for is_on_trial in versions if _has_healthy_task(tx, service_id, is_on_trial)}
         for task in tasks:
             is_stranded = _is_stranded(tx, task)
-            is_bypassed = is_stranded and task.is_canary in served
+            is_bypassed = is_stranded and task.is_on_trial in served
             is_postponed = task.is_bypassed != is_bypassed and tx.mark >= limit
             if is_postponed:
                 self._services.add(service_id)
@@ -79,5 +79,5 @@ def _is_stranded(view: View, task: Task) -> bool:
     return task.status.state is TaskState.RUNNING and is_live(task) and _is_down(view.node(task.node_id))
 
 
-def _has_healthy_task(view: View, service_id: str, is_canary: bool) -> bool:
-    return any(task.is_canary == is_canary and is_healthy(view, task) for task in view.tasks_of_service(service_id))
+def _has_healthy_task(view: View, service_id: str, is_on_trial: bool) -> bool:
+    return any(task.is_on_trial == is_on_trial and is_healthy(view, task) for task in view.tasks_of_service(service_id))

@@ -45,7 +45,9 @@ class _Run:
         self._loads.update_slot(tx, service.id, slot)
         self.moves.pop(slot, None)
         self.unsettled.discard(slot)
-        live = in_order(task for task in tx.tasks_of_slot(service.id, slot) if holds_slot(task) and not task.is_canary)
+        live = in_order(
+            task for task in tx.tasks_of_slot(service.id, slot) if holds_slot(task) and not task.is_on_trial
+        )
         if not live:
             self.layout.remove(slot)
         elif len(live) > 1:

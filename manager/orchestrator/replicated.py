@@ -25,7 +25,7 @@ from manager.queries.tasks import (
     spec_changed,
     want,
     was_autoscaled,
-    without_canary,
+    without_trial,
 )
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Timers, Worklist
@@ -138,8 +138,8 @@ class ReplicatedOrchestrator:
         self._tasks.extend(task.id for tasks in slots.values() for task in tasks if is_wanted(task) and is_dead(task))
         self._tasks.extend(tasks[-1].id for tasks in slots.values() if waits_for_slot(tasks[-1]))
         (self._ordered.add if is_ordered(service.spec) else self._ordered.discard)(service_id)
-        if service.canary is not None:
-            service, slots = without_canary(service), {slot: _old(tasks) for slot, tasks in slots.items()}
+        if service.trial is not None:
+            service, slots = without_trial(service), {slot: _old(tasks) for slot, tasks in slots.items()}
         filled = {slot for slot, tasks in slots.items() if is_filled(tx, service, tasks, now)}
         replicas = replicas_of(service)
         if is_ordered(service.spec) or any(has_slot_volumes(tx, member) for member in members_of(tx, service)):
@@ -156,12 +156,12 @@ class ReplicatedOrchestrator:
         """Continue the oldest plan until the transaction has `limit` writes."""
         service_id, plan = next(iter(self._plans.items()))
         stored = tx.service(service_id)
-        service = stored and without_canary(stored)
+        service = stored and without_trial(stored)
         while service is not None and tx.mark < limit:
             if plan.missing:
                 slot = plan.missing.popleft()
                 tasks = tx.tasks_of_slot(service_id, slot)
-                tasks = tasks if service.canary is None else _old(tasks)
+                tasks = tasks if service.trial is None else _old(tasks)
                 if not is_filled(tx, service, tasks, now):
                     # manager.orchestrator.starter starts a READY task only after the slot's earlier tasks have stopped.
                     desired = TaskState.READY if tasks else TaskState.RUNNING
@@ -179,8 +179,8 @@ class ReplicatedOrchestrator:
 
 
 def _old(tasks: Sequence[Task]) -> list[Task]:
-    """Return the tasks that are no canaries. Only they fill slots during a canary update."""
-    return [task for task in tasks if not task.is_canary]
+    """Return the tasks that are not on trial. Only they fill slots during a trial."""
+    return [task for task in tasks if not task.is_on_trial]
 
 
 def _keep_lowest(replicas: int, filled: set[int], slots: dict[int, Sequence[Task]]) -> _Plan:

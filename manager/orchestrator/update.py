@@ -175,7 +175,7 @@ class UpdateSupervisor:
 
     def _start_rollout(self, tx: Transaction, service_id: str, now: int) -> None:
         service = tx.service(service_id)
-        if service is None or service.spec.mode.is_job or service.canary is not None:
+        if service is None or service.spec.mode.is_job or service.trial is not None:
             self._rollouts.pop(service_id, None)
             return
         if is_sidecar(service):
@@ -196,7 +196,7 @@ class UpdateSupervisor:
     def _advance(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
         """Continue the service's rollout until `tx.mark`, the number of writes, reaches `limit`."""
         rollout, service = self._rollouts.get(service_id), tx.service(service_id)
-        if rollout is None or service is None or service.canary is not None:
+        if rollout is None or service is None or service.trial is not None:
             return
         state, config = state_of(service), config_of(tx, service)
         rolling = state in ROLLING

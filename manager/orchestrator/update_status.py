@@ -57,7 +57,7 @@ def is_under_way(view: View, service: Service) -> bool:
     An update is about to start if tasks have an outdated spec and the service has no update status yet. Jobs have no
     rolling updates.
     """
-    if service.canary is not None:
+    if service.trial is not None:
         return True
     if service.update_status is not None or service.spec.mode.is_job:
         return is_unfinished(service)
@@ -145,7 +145,7 @@ def roll_back(tx: Transaction, service: Service, failure: str, now: int) -> None
             spec_version=member.spec_version + 1,
             previous_spec=None,
             changed_by=_author_of_rollback(service),
-            canary=None,
+            trial=None,
         )
         if member is service:
             former = restored

@@ -18,22 +18,22 @@ _MAX_READ = 100
 
 def is_switching(service: Service) -> bool:
     """Return whether the service is between the start of a switch and its promotion or rollback."""
-    return service.canary is not None and service.canary.is_switch
+    return service.trial is not None and service.trial.is_switch
 
 
 def is_switched(service: Service) -> bool:
     """Return whether all clients go to the new tasks, while the old ones still run."""
-    return service.canary is not None and service.canary.is_switch and service.canary.share > 0
+    return service.trial is not None and service.trial.is_switch and service.trial.share > 0
 
 
-def is_shown_as_canary(task: Task) -> bool:
+def is_canary_task(task: Task) -> bool:
     """Return whether the task belongs to a canary update with steps. To users, a switch is an ordinary update."""
-    return task.is_canary and settings_of(task.spec).canary is not None
+    return task.is_on_trial and settings_of(task.spec).canary is not None
 
 
 def has_active_version(service: Service | None, task: Task) -> bool:
     """Return whether the task has the version to which the service's name and published ports lead."""
-    return task.is_canary == (service is not None and is_switched(service))
+    return task.is_on_trial == (service is not None and is_switched(service))
 
 
 def is_up(task: Task, node: Node | None) -> bool:
@@ -66,7 +66,7 @@ def old_clients_of(view: View, service: Service) -> tuple[str, ...]:
     release = _release_of(view, service)
     if release is not None and release.watch is not None and service.id in _withdrawn_by(release):
         return release.watch.old_clients
-    return service.canary.old_clients if service.canary else ()
+    return service.trial.old_clients if service.trial else ()
 
 
 def has_given_up_clients(view: View, task: Task) -> bool:
@@ -76,7 +76,7 @@ def has_given_up_clients(view: View, task: Task) -> bool:
         return False
     if service.id in _withdrawn_by(_release_of(view, service)):
         return has_active_version(service, task)
-    return is_switched(service) and not task.is_canary
+    return is_switched(service) and not task.is_on_trial
 
 
 def _release_of(view: View, service: Service) -> Release | None:

@@ -65,4 +65,4 @@ def _may_listen(task: Task) -> bool:
 
 def _runs_elsewhere(view: View, server: Task, node_ids: Collection[str]) -> bool:
     others = (task for task in view.tasks_of_service(server.service_id) if task.node_id not in node_ids)
-    return any(task.is_canary == server.is_canary and is_live(task) and is_running(view, task) for task in others)
+    return any(task.is_on_trial == server.is_canary and is_live(task) and is_running(view, task) for task in others)

@@ -115,26 +115,28 @@ def newest(tasks: Iterable[Task]) -> Task | None:
 
 
 def neighbours(view: View, task: Task) -> Sequence[Task]:
-    """Return the tasks in the slot of `task`, including `task`. Canaries and other tasks are not neighbours."""
-    return [other for other in view.tasks_of_slot(task.service_id, slot_of(task)) if other.is_canary == task.is_canary]
+    """Return the tasks in the slot of `task`, including `task`. Those on trial are not neighbours of the others."""
+    return [
+        other for other in view.tasks_of_slot(task.service_id, slot_of(task)) if other.is_on_trial == task.is_on_trial
+    ]
 
 
-def without_canary(service: Service) -> Service:
-    """Return the service with the task spec and the spec version that its tasks have if they are no canaries.
+def without_trial(service: Service) -> Service:
+    """Return the service with the task spec and the spec version that its tasks have unless they are on trial.
 
     In a switch, the old tasks also keep their number, unless the autoscaler sets it.
     """
-    if service.canary is None or service.previous_spec is None:
+    if service.trial is None or service.previous_spec is None:
         return service
     spec = replace(service.spec, task=service.previous_spec.task)
-    if service.canary.is_switch and settings_of(service.spec).autoscale is None:
+    if service.trial.is_switch and settings_of(service.spec).autoscale is None:
         spec = replace(spec, replicas=service.previous_spec.replicas)
-    return replace(service, spec=spec, spec_version=service.canary.old_version)
+    return replace(service, spec=spec, spec_version=service.trial.old_version)
 
 
 def service_for(service: Service, task: Task) -> Service:
     """Return the service with the spec that applies to `task` and to its replacement."""
-    return service if task.is_canary else without_canary(service)
+    return service if task.is_on_trial else without_trial(service)
 
 
 def may_have(view: View, node: Node | None, service: Service) -> bool:
@@ -320,8 +322,8 @@ def example_task(service: Service) -> Task:
 def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
     """Return a new task that replaces `task`. The controller `Starter` starts the new task after the restart delay."""
     new = new_task(service_for(service, task), task.slot, "" if task.slot else task.node_id, ids, now, TaskState.READY)
-    if task.is_canary and service.canary is not None:
-        new = replace(new, is_canary=True)
+    if task.is_on_trial and service.trial is not None:
+        new = replace(new, is_on_trial=True)
     if not ended_by_itself(task) or task.spec != new.spec or task.job_iteration != new.job_iteration:
         return new
     earlier = task.failures

@@ -1,4 +1,4 @@
-"""Routes: the router's service, image and state, certificates, traffic and canary updates.
+"""Routes: the router's service, image and state, certificates and traffic.
 
 Routes are labels of services (`core/settings/routes.py`). The leader checks only new routes
 (`manager/queries/route_owners.py`). A deployment first checks its whole stack on a copy of the store, and then tells
@@ -12,8 +12,4 @@ after a loss.
 task get its changes, after the networks with the servers' addresses. A router starts once all nodes accept its packets,
 and a server stops once all routers have acknowledged its removal and report no request in flight (`feed.py`). The
 server's agent limits this wait.
-
-A canary task shares its slot with an old task, whose spec stays in `previous_spec`. `canary.py` judges the routers'
-counts, and keeps the step in `Service.canary`, so a new leader continues. Stored counts keep the service's version, so
-that users' updates do not fail. A release uses the same tasks and state for its switch (`switch.py`).
 """

@@ -28,7 +28,7 @@ class ServiceServers:
         """Add the task if it is running, healthy and reachable, or else remove it. Return whether this is a change."""
         task, old = view.task(task_id), self.servers.pop(task_id, None)
         if task is not None and self._selects(view, task, service) and (address := route_address(view, task)):
-            has_share = task.is_canary and not is_switching(service)
+            has_share = task.is_on_trial and not is_switching(service)
             self.servers[task_id] = RouteServer(task_id, address, has_share, self._ports_of(view, task, service))
         return self.servers.get(task_id) != old
 

@@ -1,7 +1,7 @@
 """Sums the traffic that the routers report to the leader."""
 
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from math import sqrt
 from typing import NamedTuple
@@ -32,6 +32,10 @@ class ServiceTraffic(NamedTuple):
     canary: RouteCounts = RouteCounts()
     refusing: frozenset[str] = frozenset()
     """The ids of the tasks that refuse a router's connections now."""
+
+
+Traffic = Callable[[str], ServiceTraffic]
+"""Returns the sums of a service's requests. They never decrease, but each leader has its own."""
 
 
 @dataclass(slots=True)

@@ -29,15 +29,15 @@ class Claim(NamedTuple):
     generic: tuple[GenericResource, ...]
     counts: bool
     """Whether the task counts as load. A task that is being stopped does not."""
-    is_canary: bool = False
+    is_on_trial: bool = False
 
     @property
     def group(self) -> "Group":
-        return self.service_id, self.is_canary
+        return self.service_id, self.is_on_trial
 
 
 Group = tuple[str, bool]
-"""A service's id, and whether the tasks are canaries. These are spread by themselves, because they will remain."""
+"""A service's id, and whether the tasks are on trial. These are spread by themselves, because they will remain."""
 
 
 class NodeInfo:

@@ -128,8 +128,8 @@ class Nodes:
         if claim is None:
             self.place(task, info, self._cache.of(task))
             return
-        changed = claim._replace(counts=task.desired_state < TaskState.SHUTDOWN, is_canary=task.is_canary)
-        if (changed.counts, changed.is_canary) == (claim.counts, claim.is_canary):
+        changed = claim._replace(counts=task.desired_state < TaskState.SHUTDOWN, is_on_trial=task.is_on_trial)
+        if (changed.counts, changed.is_on_trial) == (claim.counts, claim.is_on_trial):
             return
         info.claims[task.id] = changed
         if claim.counts:
@@ -142,7 +142,7 @@ class Nodes:
     def place(self, task: Task, info: NodeInfo, requirements: Requirements) -> None:
         """Reserve the task's resources on the node. The node must not have a claim of this task yet."""
         counts = task.desired_state < TaskState.SHUTDOWN
-        claim = Claim(task.service_id, requirements, task.generic, counts, task.is_canary)
+        claim = Claim(task.service_id, requirements, task.generic, counts, task.is_on_trial)
         if self._last_claim is None or claim != self._last_claim:
             self._last_claim = claim
         info.hold(task.id, self._last_claim)

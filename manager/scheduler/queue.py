@@ -45,8 +45,8 @@ class Batch:
 
     def __init__(self, key: BatchKey, requirements: Requirements, preferences: Sequence[str]) -> None:
         self.key = key
-        self.service_id, self.spec_version, self.node_id, _, is_canary = key
-        self.group = self.service_id, is_canary
+        self.service_id, self.spec_version, self.node_id, _, is_on_trial = key
+        self.group = self.service_id, is_on_trial
         self.requirements = requirements
         self.preferences = preferences
         self.waits_on: Requirements | str = self.node_id or requirements
@@ -232,7 +232,7 @@ class Queue:
 
 
 def key_of(task: Task) -> BatchKey:
-    return task.service_id, task.spec_version, task.node_id, task.ports, task.is_canary
+    return task.service_id, task.spec_version, task.node_id, task.ports, task.is_on_trial
 
 
 def _preferences_of(task: Task) -> Sequence[str]:

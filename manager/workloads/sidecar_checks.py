@@ -35,7 +35,7 @@ def check_group(view: View, spec: ServiceSpec) -> None:
                 raise FailedPrecondition(
                     f"a release is updating service {member.spec.name}: wait until it has ended, or cancel it"
                 )
-            if member is not None and member.canary is not None:
+            if member is not None and member.trial is not None:
                 raise FailedPrecondition(f"service {member.spec.name} has a canary: promote it or roll it back first")
         if main is not None:
             pairs.append((main.spec, spec))

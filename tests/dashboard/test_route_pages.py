@@ -46,4 +46,4 @@ async def test_route_is_a_link_and_a_canary_has_buttons(page: Page, dashboard: D
         await page.get_by_role("button", name=button).click()
         await page.locator("dialog button[type=submit]").click()
         await expect(page.get_by_role("button", name="Promote")).to_have_count(0)
-        assert (web(dashboard).canary, web(dashboard).spec.task.container.image.partition(":")[0]) == (None, image)
+        assert (web(dashboard).trial, web(dashboard).spec.task.container.image.partition(":")[0]) == (None, image)

@@ -440,10 +440,10 @@ def both_versions_serve(patch: pytest.MonkeyPatch) -> None:
 def reverts_restart_old_tasks(patch: pytest.MonkeyPatch) -> None:
     def stop_all(tx: Transaction, service: Any) -> None:
         for task in list(tx.tasks_of_service(service.id)):
-            if task.is_canary or task.slot > 1:
+            if task.is_on_trial or task.slot > 1:
                 want(tx, task, TaskState.SHUTDOWN)
 
-    patch.setattr(canary_status, "stop_canaries", stop_all)
+    patch.setattr(canary_status, "stop_new_tasks", stop_all)
     patch.setattr("tests.support.cluster_sim.log_rules.LogRules._check_start_first", lambda self, events: None)
 
 

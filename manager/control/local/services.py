@@ -25,9 +25,9 @@ from manager.diagnosis.counts import TaskCounts
 from manager.images import catalog
 from manager.queries.lookup import find_service
 from manager.routing import router_commands
-from manager.routing.canary_checks import promote_service
 from manager.state.store import View
 from manager.teams import policy
+from manager.trials.canary_checks import promote_service
 
 _SERVICES_PER_STEP = 100
 

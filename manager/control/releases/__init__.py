@@ -14,7 +14,7 @@ no job gets a forced update for each run, so that no earlier task counts as its 
 retries. The clean-ups of images and of old secret versions keep what `pins` names.
 
 Under the policy `safe`, a release has a `watch`, and takes nothing away before it has passed it. Services keep their
-old tasks (`manager/routing/switch.py`), removals come last (`removals.py`), and a renamed service gets its routes and
+old tasks (`manager/trials/switch.py`), removals come last (`removals.py`), and a renamed service gets its routes and
 ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, and ends the watch.
 
 A restart raises `force_update` in the present specs, and its revert lowers it again (`restarts.py`). Other releases

@@ -21,7 +21,7 @@ from manager.queries.releases import (
     services_of,
     without_restarts,
 )
-from manager.routing.canary import Traffic
+from manager.routing.traffic import Traffic
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
 
 LEADER_GRACE = 60 * SECOND

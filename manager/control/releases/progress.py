@@ -83,7 +83,7 @@ class Judge:
             return self._before_its_turn(member, spec)
         if not is_past_watch(release):
             return ServiceJudge(self._view, release, member, service, spec, self._now).verdict(self._routes)
-        if is_switching(service) and service.canary and service.canary.step_started_at:
+        if is_switching(service) and service.trial and service.trial.step_started_at:
             return Verdict(Progress.RETIRING)
         return self._while_tasks_stop(service.id)
 

@@ -62,7 +62,7 @@ def _obstacle(view: View, service: Service, one_shots: Collection[str]) -> str:
         return f"it has no replicas. To start it, run `pyswarm service scale {name}=1`"
     if service.wait_reason:
         return f"it has not started yet. See `pyswarm service explain {name}`"
-    if service.canary is not None:
+    if service.trial is not None:
         return f"its canary update runs. Wait for it, or run `pyswarm service promote {name}`"
     return ""
 

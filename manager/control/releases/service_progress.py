@@ -35,8 +35,8 @@ from manager.queries.releases import count_of, has_same_settings, is_first, unpa
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import host_of, is_dead, is_dirty, label_of, newest, replicas_of
 from manager.queries.waits import lost_migration, unknown_end
-from manager.routing.switch import watch_end
 from manager.state.store import PENDING, View
+from manager.trials.switch import watch_end
 
 MAX_ATTEMPTS = 3
 """A one-shot service fails its release with this number of failed tasks in a slot."""
@@ -223,11 +223,11 @@ class ServiceJudge:
 
     def _tasks_are_ready(self) -> bool:
         status = self._status
-        canary = self._service.canary
+        trial = self._service.trial
         if self._member.is_one_shot or self._keeps_failing() or self._without_port():
             return False
-        if canary is not None:
-            return canary.is_switch and canary.step_started_at > 0
+        if trial is not None:
+            return trial.is_switch and trial.step_started_at > 0
         return status.phase is not Phase.STARTING and status.done >= status.total
 
     def _only_lacks_nodes(self) -> bool:

@@ -40,8 +40,8 @@ from manager.queries.releases import (
 )
 from manager.queries.tasks import is_live, replaces_tasks
 from manager.queries.teams import team_of
-from manager.routing.switch import begin_switch
 from manager.state.store import KINDS, PENDING, Transaction, View
+from manager.trials.switch import begin_switch
 
 PROGRESS_LIMIT = 600 * SECOND
 _ENDS = (Progress.DONE, Progress.REVERTED, Progress.UNTOUCHED)

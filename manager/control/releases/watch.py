@@ -13,7 +13,7 @@ from manager.control.releases.progress import READY
 from manager.control.releases.service_progress import Verdict
 from manager.queries.nodes import end_of_silence, is_silent
 from manager.queries.releases import changed_services, has_mark, is_first, services_of
-from manager.routing.canary import Traffic
+from manager.routing.traffic import Traffic
 from manager.state.store import Transaction, View
 
 

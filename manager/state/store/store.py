@@ -144,10 +144,10 @@ def _is_report(item: StoreObject, before: StoreObject) -> bool:
 
 
 def _is_progress(item: Service, before: Service) -> bool:
-    """Return whether only a canary's counts have changed, a cron job's runs, or the replicas by autoscaling."""
+    """Return whether only a trial's progress has changed, a cron job's runs, or the replicas by autoscaling."""
     own: dict[str, object] = {}
-    if item.canary != before.canary:
-        own.update(canary=before.canary)
+    if item.trial != before.trial:
+        own.update(trial=before.trial)
     if item.cron != before.cron:
         own.update(cron=before.cron, job_status=before.job_status)
     if item.autoscale != before.autoscale:

@@ -13,8 +13,8 @@ from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.clients import has_active_version, is_switching
 from manager.queries.tasks import is_live, is_running, replicas_of
-from manager.routing.canary import Traffic
 from manager.routing.settings import router_service
+from manager.routing.traffic import Traffic
 from manager.state.store import Event, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.store.transaction import PENDING

@@ -72,8 +72,8 @@ def _of_service(service: Service) -> dict[str, str]:
         shown["replicas"] = str(1 if service.spec.replicas is None else service.spec.replicas)
     if service.update_status is not None:
         shown["updatestate"] = service.update_status.state.name.lower()
-    if service.canary is not None and not service.canary.is_switch:
-        shown["canaryshare"] = str(service.canary.share)
+    if service.trial is not None and not service.trial.is_switch:
+        shown["canaryshare"] = str(service.trial.share)
     return shown
 
 

@@ -150,7 +150,7 @@ def _show_workload(service: Service) -> api.Workload:
 
 
 def _show_canary(service: Service) -> api.Canary | None:
-    status = service.canary
+    status = service.trial
     if status is None or status.is_switch:
         return None
     settings = settings_of(service.spec).canary

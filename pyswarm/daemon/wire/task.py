@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from core.model import ContainerStatus, Network, Readiness, Task
 from core.settings import kills
-from manager.queries.clients import is_shown_as_canary
+from manager.queries.clients import is_canary_task
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.endpoint import show_ports
@@ -24,7 +24,7 @@ def show_without_spec(task: Task, networks: Mapping[str, Network]) -> api.TaskWi
         **show_meta(task.id, task.meta),
         "Labels": {},
         "ServiceID": task.service_id,
-        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_shown_as_canary(task)),
+        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_canary_task(task)),
         "Status": _show_status(task),
         "DesiredState": task.desired_state.name.lower(),
         **omit_zero(NetworksAttachments=show_attachments(task, networks)),
@@ -39,7 +39,7 @@ def show_short_task(task: Task) -> api.ShortTask:
         "ID": task.id,
         "CreatedAt": show_time(task.meta.created_at),
         "ServiceID": task.service_id,
-        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_shown_as_canary(task)),
+        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_canary_task(task)),
         "Image": task.spec.container.image,
         "Status": _show_status(task),
         "DesiredState": task.desired_state.name.lower(),

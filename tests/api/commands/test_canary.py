@@ -113,11 +113,11 @@ async def test_deploy_shows_the_step_and_fails_with_the_canary(
     shop: Shop, pyswarm: PyswarmCli, cluster: MemoryCluster, end: str, error: str
 ) -> None:
     def crash(tx: Transaction) -> None:
-        (task,) = (task for task in tx.tasks() if task.is_canary)
+        (task,) = (task for task in tx.tasks() if task.is_on_trial)
         tx.update(replace(task, status=TaskStatus(cluster.clock.now(), TaskState.FAILED, err="exit code 1")))
 
     deploying = asyncio.create_task(shop.run("deploy", "new", **{"x-canary": {"steps": [10], "promote": "manual"}}))
-    await eventually("the canary has begun", lambda: web(cluster).canary)
+    await eventually("the canary has begun", lambda: web(cluster).trial)
     reads = cluster.read_barriers
     await eventually("the command has read the progress", lambda: cluster.read_barriers > reads + 10)
     await (cluster.write(crash) if end == "crash" else pyswarm("service", "rollback", "-d", "shop_web"))
@@ -134,7 +134,7 @@ async def test_stack_rollback_after_a_failed_canary_keeps_the_last_good_version(
     await shop.run("deploy", "good", "-d")
     await pyswarm("service", "promote", "-d", "shop_web")
     deploying = asyncio.create_task(shop.run("deploy", "good", environment={"BAD": "1"}))
-    await eventually("the canary has begun", lambda: any(task.is_canary for task in running(cluster)))
+    await eventually("the canary has begun", lambda: any(task.is_on_trial for task in running(cluster)))
     await pyswarm("service", "rollback", "-d", "shop_web")
     error = (await deploying).stderr
     assert "All services have the specs from before this deployment" in error
@@ -153,7 +153,7 @@ async def test_stack_rollback_after_a_promotion_needs_no_canary(
         await pyswarm("service", "update", "-d", *flags, "shop_web")
         await pyswarm("service", "promote", "-d", "shop_web")
     await pyswarm("stack", "rollback", "-d", "shop")
-    assert (web(cluster).canary, images(cluster)) == (None, ["old"])
+    assert (web(cluster).trial, images(cluster)) == (None, ["old"])
 
 
 async def test_secret_of_the_old_tasks_stays_during_a_canary(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:

@@ -190,7 +190,7 @@ class LogRules:
                 continue
             stopped = old.desired_state < TaskState.SHUTDOWN is task.desired_state
             service = self._store.service(task.service_id)
-            if not stopped or task.is_canary or task.status.state is not TaskState.RUNNING or service is None:
+            if not stopped or task.is_on_trial or task.status.state is not TaskState.RUNNING or service is None:
                 continue
             if is_rebalanced(service) and service.rebalance.order is UpdateOrder.STOP_FIRST:
                 continue

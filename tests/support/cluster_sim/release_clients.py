@@ -120,20 +120,20 @@ class ClientRules:
     def _check_versions(self, address: str, tasks: list[Task]) -> None:
         service_ids = {task.service_id for task in tasks}
         assert len(service_ids) <= 1, f"{address} leads to two services: {_ids(tasks)}"
-        if any(self._store.service(service_id).canary for service_id in service_ids):
+        if any(self._store.service(service_id).trial for service_id in service_ids):
             is_one_version = all(task.spec.container == tasks[0].spec.container for task in tasks)
             assert is_one_version, f"{address} leads to two versions in a switch: {_ids(tasks)}"
 
     def _check_stop(self, task: Task) -> None:
         """Check a task that this entry has stopped. Tasks of a service that is scaled down are removed instead."""
         service = self._store.service(task.service_id)
-        if service is None or task.is_canary or settings_of(service.spec).ready.ports is None:
+        if service is None or task.is_on_trial or settings_of(service.spec).ready.ports is None:
             return  # only servers have a readiness check
         if task.desired_state is not TaskState.SHUTDOWN or task.status.state is not TaskState.RUNNING:
             return
         if task.is_leaving or self._is_taken_by_fault(task):
             return
-        assert service.canary is None, f"the old task {task.id} stops during a switch"
+        assert service.trial is None, f"the old task {task.id} stops during a switch"
         others = self._store.tasks_of_slot(service.id, task.slot)
         is_surplus = any(is_live(other) and other.status.state is TaskState.RUNNING for other in others)
         wanted = service.spec.task

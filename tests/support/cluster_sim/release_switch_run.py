@@ -31,11 +31,11 @@ from core.settings.releases import Revert
 from core.settings.routes import route_labels
 from manager.control.networks import create_network
 from manager.queries.releases import services_of
-from manager.routing.canary_checks import promote_service
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
 from manager.routing.traffic import ServiceTraffic
 from manager.state.store import Commit, Transaction
+from manager.trials.canary_checks import promote_service
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.agent import HeldTask
 from tests.support.cluster_sim.log_rules import LogRules
@@ -160,7 +160,7 @@ class SwitchSimulation(ReleaseSimulation):
         for _, item, old in commit.events:
             if not isinstance(item, Service) or old is None:
                 continue
-            if old.canary is not None and old.canary.share and item.canary is None:
+            if old.trial is not None and old.trial.share and item.trial is None:
                 self.outcomes["switch kept" if item.spec == old.spec else "switched back"] += 1
             if item.is_passive and not old.is_passive:
                 self.outcomes["handed over"] += 1
@@ -170,7 +170,7 @@ class SwitchSimulation(ReleaseSimulation):
         self._run(40)
         self._state.check_settled()
         for name, service in services_of(self._view, "shop").items():
-            assert service.canary is None, f"the switch of {name} has not ended"
+            assert service.trial is None, f"the switch of {name} has not ended"
             assert not service.is_passive, f"{name} is still passive"
         assert len(self._clients.served[ROUTE]) == self._view.service_by_name(self._front).spec.replicas
         self._clients.may_remove = True

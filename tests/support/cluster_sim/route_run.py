@@ -20,12 +20,12 @@ from core.model.secrets_and_configs import key_of, references_of
 from core.model.traffic import RouteCounts
 from core.settings import canary, routes
 from manager.orchestrator.update_status import CANARY_FAILED
-from manager.routing.canary_checks import promote_service
 from manager.routing.router_commands import update_router
 from manager.routing.servers import server_of
 from manager.routing.settings import router_of, router_service
 from manager.routing.traffic import ServiceTraffic
 from manager.state.store import Commit, EventKind
+from manager.trials.canary_checks import promote_service
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures
 from tests.support.cluster_sim.log_rules import is_live
@@ -65,7 +65,7 @@ class RouteUsers(Users):
             self._update(service, replace(service.spec, labels=self._labels(service.spec.name), **self._configs()))
 
     def promote(self) -> None:
-        if (service := self._pick()) and service.canary:
+        if (service := self._pick()) and service.trial:
             self._cluster.write(lambda tx: promote_service(tx, service.id, self._cluster.now))
 
     def make_satisfiable(self, service: Service) -> None:
@@ -110,14 +110,14 @@ class CanaryRules:
             found = routes.valid_routes(service.spec.labels)
             tasks = [task for task in store.tasks_of_service(service.id) if server_of(store, task, service, found)]
             sums, share = list(self._cluster.traffic[service.id][:2]), canary.share_of(service)
-            for is_canary, percent in ((False, 100 - share), (True, share)) if service.canary else ():
-                if group := [task for task in tasks if task.is_canary == is_canary]:
+            for is_on_trial, percent in ((False, 100 - share), (True, share)) if service.trial else ():
+                if group := [task for task in tasks if task.is_on_trial == is_on_trial]:
                     count, fails = (
                         _REQUESTS * percent // 100,
                         self._world.rng.choice(group).spec.container.image == ERRORS,
                     )
-                    sums[is_canary] += RouteCounts(count, server_errors=count * fails)
-                    self._served[service.id][is_canary, fails] += count
+                    sums[is_on_trial] += RouteCounts(count, server_errors=count * fails)
+                    self._served[service.id][is_on_trial, fails] += count
             self._cluster.traffic[service.id] = ServiceTraffic(*sums)
         self._world.after(SECOND, self._serve)
 
@@ -126,12 +126,12 @@ class CanaryRules:
         for kind, item, old in commit.events:
             if isinstance(item, Task) and kind is not EventKind.DELETE:
                 service = self._store.service(item.service_id)
-                if service is not None and service.canary is not None and not item.is_canary:
+                if service is not None and service.trial is not None and not item.is_on_trial:
                     self._check_old_task(service, item, old if isinstance(old, Task) else None)
             elif isinstance(item, Service) and isinstance(old, Service) and kind is EventKind.UPDATE:
-                if item.canary and (not old.canary or item.spec.task.container != old.spec.task.container):
+                if item.trial and (not old.trial or item.spec.task.container != old.spec.task.container):
                     self._served[item.id] = Counter()
-                if old.canary is not None and by_managers:
+                if old.trial is not None and by_managers:
                     self._check_decision(old, item)
 
     def _check_old_task(self, service: Service, task: Task, before: Task | None) -> None:
@@ -140,21 +140,21 @@ class CanaryRules:
             self._outcomes["old task replaced"] += 1
         elif is_live(before) and task.desired_state is TaskState.SHUTDOWN and task.status.state is TaskState.RUNNING:
             others = self._store.tasks_of_slot(service.id, task.slot)
-            is_moved = service.rebalance is not None and any(is_live(it) and not it.is_canary for it in others)
+            is_moved = service.rebalance is not None and any(is_live(it) and not it.is_on_trial for it in others)
             assert is_moved or not is_good(self._store.node(task.node_id)), f"{task.id} stops before the promotion"
 
     def _check_decision(self, old: Service, new: Service) -> None:
-        assert old.canary is not None
+        assert old.trial is not None
         assert new.update_status is not None
         settings, served, message = canary.FAMILY.read(old.spec.labels), self._served[new.id], new.update_status.message
         assert settings is not None
-        if new.canary is not None:
-            if new.canary.step_started_at not in (0, old.canary.step_started_at):
+        if new.trial is not None:
+            if new.trial.step_started_at not in (0, old.trial.step_started_at):
                 tasks = self._store.tasks_of_service(new.id)
                 running = sum(
-                    task.is_canary and is_live(task) and task.status.state is TaskState.RUNNING for task in tasks
+                    task.is_on_trial and is_live(task) and task.status.state is TaskState.RUNNING for task in tasks
                 )
-                assert 100 * running >= max(1, new.canary.share * (new.spec.replicas or 0)), f"{new.id} lacks canaries"
+                assert 100 * running >= max(1, new.trial.share * (new.spec.replicas or 0)), f"{new.id} lacks canaries"
         elif new.spec == old.spec:
             assert not settings.is_manual, f"{new.id} was promoted without a user"
             assert not settings.steps[-1] or served[True, False] + served[True, True] >= canary.MIN_REQUESTS
@@ -172,8 +172,8 @@ class CanaryRules:
         assert has_routes == (router_service(store) is not None), "the router must exist exactly while routes do"
         for service in store.services():
             tasks = [task for task in store.tasks_of_service(service.id) if task.desired_state < TaskState.SHUTDOWN]
-            for task in (task for task in tasks if task.is_canary):
-                assert service.canary is not None, f"{task.id} is a canary without an update"
+            for task in (task for task in tasks if task.is_on_trial):
+                assert service.trial is not None, f"{task.id} is a canary without an update"
                 assert task.spec.container == service.spec.task.container, f"{task.id} is an outdated canary"
                 peers = (
                     peers.get(task.id)
@@ -181,8 +181,8 @@ class CanaryRules:
                     for peers in it.networks_held.peers.values()
                 )
                 assert not any(peer.serving for peer in peers if peer), f"{task.id} gets connections from other tasks"
-            if service.canary is not None:
-                self._check_old_tasks(service, [task for task in tasks if not task.is_canary])
+            if service.trial is not None:
+                self._check_old_tasks(service, [task for task in tasks if not task.is_on_trial])
 
     def _check_old_tasks(self, service: Service, tasks: list[Task]) -> None:
         old = _old_spec(service)
@@ -222,10 +222,10 @@ class RouteSimulation(Simulation):
         """Also promote the canaries that wait for a user. All others must end by themselves."""
         cluster = self.world.cluster
         for service in sorted(self._user_services(), key=lambda service: service.id):
-            old = service.previous_spec if service.canary and service.previous_spec else service.spec
+            old = service.previous_spec if service.trial and service.previous_spec else service.spec
             if self.state.may_stay_incomplete(service) or self.state.may_stay_incomplete(replace(service, spec=old)):
                 self.users.make_satisfiable(service)
-            elif service.canary and (not old.replicas or service.spec.labels[canary.PREFIX + "promote"] == "manual"):
+            elif service.trial and (not old.replicas or service.spec.labels[canary.PREFIX + "promote"] == "manual"):
                 cluster.write(lambda tx, ref=service.id: promote_service(tx, ref, cluster.now))
 
     def _remove_all(self) -> None:

@@ -146,8 +146,8 @@ class StateRules:
         """
         for service in self._cluster.store.services():
             for slot, tasks in self._cluster.store.slots(service.id).items():
-                assert sum(holds_slot(task) and task.is_canary for task in tasks) <= 1, f"{slot} has several canaries"
-                live = [task.id for task in tasks if holds_slot(task) and not task.is_canary]
+                assert sum(holds_slot(task) and task.is_on_trial for task in tasks) <= 1, f"{slot} has several canaries"
+                live = [task.id for task in tasks if holds_slot(task) and not task.is_on_trial]
                 most = 1 if (self._starts_first | self._moved).isdisjoint(live) else 2
                 assert len(live) <= most, f"slot {slot} of {service.id} has {len(live)} live tasks"
 

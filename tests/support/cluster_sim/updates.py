@@ -104,7 +104,7 @@ def replacements(store: Store, service: Service, events: Iterable[Event]) -> Ite
 def _created_task(event: Event, service: Service) -> Task | None:
     task = event.object
     is_own = isinstance(task, Task) and event.kind is EventKind.CREATE and task.service_id == service.id
-    return task if is_own and isinstance(task, Task) and not task.is_canary else None
+    return task if is_own and isinstance(task, Task) and not task.is_on_trial else None
 
 
 def _replaced(store: Store, made: Task, changes: dict[str, Event]) -> list[Task]:
@@ -117,7 +117,7 @@ def _replaced(store: Store, made: Task, changes: dict[str, Event]) -> list[Task]
     found = []
     for task in (*store.tasks_of_slot(*key), *gone):
         before = changes[task.id].old if task.id in changes else task
-        if not isinstance(before, Task) or before.is_canary:  # a canary does not fill its slot
+        if not isinstance(before, Task) or before.is_on_trial:  # a canary does not fill its slot
             continue
         was_there = max(before.desired_state, before.status.state) <= TaskState.RUNNING
         lived = was_there and task.status.state <= TaskState.SHUTDOWN

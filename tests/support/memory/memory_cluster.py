@@ -47,12 +47,12 @@ from manager.images.holders import copying
 from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
 from manager.queries.ingress_network import create_ingress_network
-from manager.routing.canary import CanarySupervisor
 from manager.routing.traffic import ServiceTraffic
 from manager.state.controller_runner import ControllerRunner
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, Store, Transaction, encode_entry
 from manager.storage.volumes.keeper import VolumeKeeper
+from manager.trials.supervisor import TrialSupervisor
 from manager.workloads.autoscaler.controller import Autoscaler
 from manager.workloads.cron import CronScheduler
 from manager.workloads.one_offs import Leases
@@ -184,7 +184,7 @@ class _ImageKeeperWithoutTimer(ImageKeeper):
         return wake_up if wake_up is not None and wake_up < now + SECOND else None
 
 
-class _CanariesWithoutTimer(CanarySupervisor):
+class _CanariesWithoutTimer(TrialSupervisor):
     """Does not advance the clock, because a canary can wait for ever. It continues at the next change."""
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
@@ -232,7 +232,7 @@ class _Settling(LoneConsensus):
         # The autoscaler's timer never ends, and no node reports a load here. Leases would end at once.
         left_out = (ImageKeeper, Autoscaler, Leases)
         usual = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, left_out))
-        controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
+        controllers = (canaries if isinstance(item, TrialSupervisor) else item for item in usual)
         controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)
         controllers = (_VolumesWithShortTimer(new_id) if isinstance(c, VolumeKeeper) else c for c in controllers)
         releases = _ReleasesWithShortTimer(new_id, lambda _: NO_REPORTS, lambda _: ServiceTraffic())

@@ -58,7 +58,7 @@ def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Itera
             yield Step("rolled back", changed if is_revert else f"{status.message}: {changed}")
         else:
             yield Step("changed", changed)
-    elif ((old.canary or new.canary) and status.message != (old.update_status or UpdateStatus()).message) or (
+    elif ((old.trial or new.trial) and status.message != (old.update_status or UpdateStatus()).message) or (
         status.message and status.state is not (old.update_status or UpdateStatus()).state
     ):
         yield Step("update", status.message)

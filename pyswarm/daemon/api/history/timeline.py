@@ -21,7 +21,7 @@ from core.model import (
 from core.model.certificates import OWN
 from core.settings import kills
 from core.settings.service import settings_of
-from manager.queries.clients import is_shown_as_canary
+from manager.queries.clients import is_canary_task
 from manager.queries.tasks import is_wanted, satisfies
 from manager.routing.certificates.keeper import names_needed_by
 from manager.routing.certificates.pem import show_time
@@ -266,14 +266,14 @@ class _Past:
             return "the node is drained"
         if node is not None and task.spec == service.spec.task and not satisfies(node, task.spec):
             return "the node no longer meets its constraints"
-        if task.is_leaving and (task.spec == service.spec.task or not task.is_canary):
+        if task.is_leaving and (task.spec == service.spec.task or not task.is_on_trial):
             return "its replacement has taken over"
         if task.desired_state is TaskState.REMOVE and any(other.slot == task.slot for other in self._leaving.values()):
             return "the task that it was to replace stays"
         if task.scheduled_at:
             return "its run has ended"
-        if task.is_canary and task.desired_state is not TaskState.REMOVE:
-            return "its canary update has ended" if is_shown_as_canary(task) else "its update was undone or replaced"
+        if task.is_on_trial and task.desired_state is not TaskState.REMOVE:
+            return "its canary update has ended" if is_canary_task(task) else "its update was undone or replaced"
         if task.spec_version != service.spec_version and task.spec != service.spec.task:
             return "replaced by a task with the new settings"
         if service.rebalance is not None and not service.rebalance.completed_at:

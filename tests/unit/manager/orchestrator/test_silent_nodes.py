@@ -341,11 +341,11 @@ def test_watch_of_a_switch_goes_on_while_some_new_tasks_are_on_a_silent_node():
     site.send(web("web:2", 2))
     site.run(12)
     node_id = site.task(site.wanted("web")[-1]).node_id
-    began = site.named("web").canary.step_started_at
+    began = site.named("web").trial.step_started_at
     site.stall(node_id)
     site.wait(0.5)
     site.resume(node_id)
-    assert site.named("web").canary.step_started_at == began > 0
+    assert site.named("web").trial.step_started_at == began > 0
 
 
 def test_task_that_a_stall_has_made_fail_does_not_count_against_its_release():

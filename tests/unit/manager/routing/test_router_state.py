@@ -25,7 +25,7 @@ from core.model import (
 )
 from core.model.router_messages import RouterAck, RouterChange, RouterState, RouteServer
 from core.model.routes import Route
-from core.model.status import CanaryStatus
+from core.model.status import Trial
 from manager.dispatcher.feed import Feed
 from manager.networks import change_log
 from manager.routing import router_state
@@ -143,8 +143,8 @@ def test_only_running_healthy_and_reachable_tasks_are_servers() -> None:
 
 
 def test_canaries_and_their_share_are_sent() -> None:
-    world = World(WEB, server_task(WEB, 1), replace(server_task(WEB, 2), is_canary=True))
-    world.put(replace(WEB, canary=CanaryStatus(share=10)))
+    world = World(WEB, server_task(WEB, 1), replace(server_task(WEB, 2), is_on_trial=True))
+    world.put(replace(WEB, trial=Trial(share=10)))
     assert world.state().services[0].canary_share == 10
     assert [server.is_canary for server in world.servers()] == [False, True]
 

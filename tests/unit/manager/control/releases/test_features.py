@@ -59,7 +59,7 @@ def test_failed_canary_reverts_other_services_without_steps_but_no_upgraded_data
     assert (release.state, release.cause.code, release.cause.service) == (State.REVERTED, Cause.CANARY_FAILED, "web")
     assert [shop.images()[name] for name in ("db", "api", "web")] == ["pg:2", "api:1", "web:1"]
     assert {member.name: member.spared for member in release.services}["db"] == Spared.DATA
-    assert (shop.named("api").canary, (shop.serving("api"), shop.serving("web"))) == (None, old)
+    assert (shop.named("api").trial, (shop.serving("api"), shop.serving("web"))) == (None, old)
 
 
 @pytest.mark.parametrize(("image", "revert"), [("fails:1", Revert.DEFAULT), ("pg:2", Revert.ALWAYS)])

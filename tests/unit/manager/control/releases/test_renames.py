@@ -138,7 +138,7 @@ def while_old_tasks_retire(site: Site) -> None:
     """Deploy a web that no longer needs its cache, until the watch is over and the old tasks have open requests."""
     site.deploy(front("web", "web:1"), app("cache", "cache:1"))
     site.send(front("web", "web:2"), prune=True)
-    site.keeps_running = {task.id for task in site.running(site.named("web").id) if not task.is_canary}
+    site.keeps_running = {task.id for task in site.running(site.named("web").id) if not task.is_on_trial}
     site.run(25)
     assert (release_of(site, 2).watch.is_over, release_of(site, 2).state) == (True, State.RUNNING)
 
@@ -189,7 +189,7 @@ def test_revert_removes_a_renamed_backend_after_the_new_proxy_has_stopped():
     site.deploy(front("web", "web:1", needs="back"), app("back", "back:1"))
     site.send(front("web", "web:2", needs="api"), app("api", "back:2"), prune=True)
     site.run(8)
-    site.keeps_running = {task.id for task in site.running(site.named("web").id) if task.is_canary}
+    site.keeps_running = {task.id for task in site.running(site.named("web").id) if task.is_on_trial}
     site.write(lambda tx: cancel_release(tx, "shop", "ann"))
     site.run(5)
     assert (site.of_route(), site.of_name("api")) == (OLD, ["back:2"])

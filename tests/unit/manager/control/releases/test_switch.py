@@ -107,7 +107,7 @@ def test_scaling_down_during_the_watch_keeps_a_new_task_in_a_slot_whose_old_task
     site.send(web("web:2"))
     site.run(3)
     service = site.named("web")
-    first = next(task for task in site.live(service.id) if task.slot == 1 and not task.is_canary)
+    first = next(task for task in site.live(service.id) if task.slot == 1 and not task.is_on_trial)
     site.report(first.id, TaskState.FAILED, 1)  # so scaling removes this slot first
     site.seen.clear()
     site.update(service.id, replace(service.spec, replicas=1))
@@ -117,7 +117,7 @@ def test_scaling_down_during_the_watch_keeps_a_new_task_in_a_slot_whose_old_task
 def test_scaling_down_removes_the_new_tasks_first_that_are_not_ready(site: Site):
     site.send(web("web:2"))
     service = site.named("web")
-    (last,) = (task for task in site.live(service.id) if task.slot == 3 and task.is_canary)
+    (last,) = (task for task in site.live(service.id) if task.slot == 3 and task.is_on_trial)
     site.report(last.id, TaskState.RUNNING)
     site.update(service.id, replace(service.spec, replicas=1))
     assert site.of_route() == ["web:2"]
@@ -134,7 +134,7 @@ def test_new_tasks_serve_until_their_replacement_if_the_old_tasks_are_gone(end: 
     site.run(3)
     tasks = site.live(site.named("web").id)
     for task in tasks:
-        if not task.is_canary:
+        if not task.is_on_trial:
             site.report(task.id, TaskState.FAILED, 1)
     site.seen.clear()
     if end == "cancel":
@@ -162,7 +162,7 @@ def test_autoscaler_follows_the_load_of_the_version_that_has_the_clients(image: 
     for _ in range(40):
         site.run(5)
         report_usage(site, ["node-0", "node-1"], load_of)
-    assert site.named("web").canary is not None
+    assert site.named("web").trial is not None
     assert (site.named("web").spec.replicas, len(site.of_route())) == (4, 4)
 
 
@@ -199,11 +199,11 @@ def test_cluster_restored_from_a_backup_of_the_watch_ends_the_release(site: Site
     assert (site.of_route(), site.of_port(), site.running_images(name)) == (NEW, NEW, NEW)
 
 
-@pytest.mark.parametrize("is_canary", [False, True])
-def test_drained_node_does_not_fail_a_switch(site: Site, is_canary: bool):
+@pytest.mark.parametrize("is_on_trial", [False, True])
+def test_drained_node_does_not_fail_a_switch(site: Site, is_on_trial: bool):
     site.send(web("web:2"))
     site.run(5)
-    task = next(task for task in site.live(site.named("web").id) if task.slot == 1 and task.is_canary == is_canary)
+    task = next(task for task in site.live(site.named("web").id) if task.slot == 1 and task.is_on_trial == is_on_trial)
     node = site.node(task.node_id)
     site.change_node(node.id, spec=replace(node.spec, availability=Availability.DRAIN))
     assert site.finish(2).state == State.SUCCEEDED
@@ -252,7 +252,7 @@ def test_listening_service_without_a_named_port_overlaps_only_in_a_release():
     site.deploy(back("back:1"))
     site.send(back("slow:5"))
     site.run(3)
-    (new,) = (task for task in site.live(site.named("back").id) if task.is_canary)
+    (new,) = (task for task in site.live(site.named("back").id) if task.is_on_trial)
     assert (site.of_name("back"), new.peers.ports, new.peers.keeps_running) == (["back:1"], (8000,), True)
     site.finish(2)
     site.update(site.named("back").id, back("slow:6"))
@@ -284,7 +284,7 @@ def test_service_that_does_not_listen_stays_stop_first():
 )
 def test_other_updates_go_in_batches(site: Site, spec, options):
     site.send(spec, **options)
-    assert site.named("web").canary is None
+    assert site.named("web").trial is None
     assert site.finish(2).state == State.SUCCEEDED
 
 

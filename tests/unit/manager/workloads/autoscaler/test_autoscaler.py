@@ -244,7 +244,7 @@ def test_automatic_rollback_keeps_the_count(more: dict[str, str]) -> None:
     web.run(60)
     careful = UpdateConfig(monitor=600 * SECOND, failure_action=FailureAction.ROLLBACK, order=UpdateOrder.START_FIRST)
     web.cluster.update(web.id, replace(web_spec(image="web:2", labels=LABELS | more), update=careful))
-    assert (web.service.canary is not None) == bool(more)
+    assert (web.service.trial is not None) == bool(more)
     count = web.run(120, cpus=1.5)[-1]
     assert count > 2
     new = next(task for task in web.cluster.running(web.id) if task.spec.container.image == "web:2")

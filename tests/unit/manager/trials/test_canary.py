@@ -7,7 +7,6 @@ import pytest
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import (
     Availability,
-    CanaryStatus,
     EndpointSpec,
     FailureAction,
     Mount,
@@ -21,6 +20,7 @@ from core.model import (
     ServiceSpec,
     Task,
     TaskState,
+    Trial,
     UpdateConfig,
     UpdateState,
     VolumeOptions,
@@ -33,9 +33,9 @@ from core.settings.volumes import SHARING
 from manager.orchestrator.ordered import ORDERED
 from manager.orchestrator.update_status import failure_of, state_of
 from manager.queries.ingress_network import create_ingress_network
-from manager.routing.canary import tasks_for, too_many_aborts, too_many_errors
-from manager.routing.canary_checks import MAX_REPLICAS, check_canary, promote_service
 from manager.routing.traffic import ServiceTraffic
+from manager.trials.canary import tasks_for, too_many_aborts, too_many_errors
+from manager.trials.canary_checks import MAX_REPLICAS, check_canary, promote_service
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
 
@@ -59,7 +59,7 @@ class Shop:
         self.cluster.write(lambda tx: create_ingress_network(tx, "ingress"))
         self.id = self.cluster.create(old or web("old", new.replicas or 0)).id
         self.cluster.run_agents()
-        self.first = self.tasks(is_canary=False)
+        self.first = self.tasks(is_on_trial=False)
         self.update(new)
 
     def update(self, new: ServiceSpec) -> None:
@@ -82,15 +82,15 @@ class Shop:
         for _ in range(30):
             self.cluster.run_agents_once()
 
-    def tasks(self, is_canary: bool) -> list[Task]:
-        return [task for task in self.cluster.live(self.id) if task.is_canary == is_canary]
+    def tasks(self, is_on_trial: bool) -> list[Task]:
+        return [task for task in self.cluster.live(self.id) if task.is_on_trial == is_on_trial]
 
-    def images(self, is_canary: bool = False) -> list[str]:
-        return sorted(task.spec.container.image for task in self.tasks(is_canary))
+    def images(self, is_on_trial: bool = False) -> list[str]:
+        return sorted(task.spec.container.image for task in self.tasks(is_on_trial))
 
     @property
-    def status(self) -> CanaryStatus:
-        status = self.cluster.service(self.id).canary
+    def status(self) -> Trial:
+        status = self.cluster.service(self.id).trial
         assert status is not None, self.message
         return status
 
@@ -102,41 +102,41 @@ class Shop:
     def assert_ends_with(self, image: str, state: UpdateState, replicas: int = 4) -> None:
         self.finish()
         service = self.cluster.service(self.id)
-        assert (service.canary, state_of(service), service.spec.task.container.image) == (None, state, image)
-        assert (self.images(), self.tasks(is_canary=True)) == ([image] * replicas, [])
+        assert (service.trial, state_of(service), service.spec.task.container.image) == (None, state, image)
+        assert (self.images(), self.tasks(is_on_trial=True)) == ([image] * replicas, [])
 
     def assert_rolled_back(self) -> None:
         self.assert_ends_with("old", UpdateState.ROLLBACK_COMPLETED)
-        assert self.tasks(is_canary=False) == self.first
+        assert self.tasks(is_on_trial=False) == self.first
 
 
 def test_new_tasks_get_each_share_once_they_run_and_then_replace_the_old_ones() -> None:
     shop = Shop(web("new"))
     shop.cluster.wait(100)
-    assert (shop.status.share, shop.images(is_canary=True)) == (0, ["new"])
+    assert (shop.status.share, shop.images(is_on_trial=True)) == (0, ["new"])
     assert shop.message == "canary step 1 of 2: starting new tasks for 10% of the requests"
     shop.serve(seconds=59)
     assert (shop.status.step, shop.status.share, shop.status.requests) == (0, 10, 100)
     shop.cluster.wait(2)
-    assert (shop.status.step, shop.status.share, shop.images(is_canary=True)) == (1, 10, ["new"] * 2)
+    assert (shop.status.step, shop.status.share, shop.images(is_on_trial=True)) == (1, 10, ["new"] * 2)
     shop.cluster.run_agents()
-    assert (shop.status.share, shop.status.requests, shop.tasks(is_canary=False)) == (50, 0, shop.first)
-    canaries = {task.id for task in shop.tasks(is_canary=True)}
+    assert (shop.status.share, shop.status.requests, shop.tasks(is_on_trial=False)) == (50, 0, shop.first)
+    canaries = {task.id for task in shop.tasks(is_on_trial=True)}
     shop.serve()
     running = [task.spec.container.image for task in shop.cluster.live(shop.id) if task.status.started_at]
     assert sorted(running) == ["new", "new", "old", "old"]
     shop.assert_ends_with("new", UpdateState.COMPLETED)
-    assert canaries < {task.id for task in shop.tasks(is_canary=False)}
+    assert canaries < {task.id for task in shop.tasks(is_on_trial=False)}
 
 
 def test_blue_green_starts_all_tasks_without_requests_and_never_returns_to_old_ones() -> None:
     shop = Shop(web("new", steps="0,100"))
     shop.serve(requests=0, seconds=59)
-    assert (shop.status.share, shop.images(is_canary=True)) == (0, ["new"] * 4)
+    assert (shop.status.share, shop.images(is_on_trial=True)) == (0, ["new"] * 4)
     shop.cluster.wait(2)
-    assert (shop.status.share, shop.tasks(is_canary=False)) == (100, shop.first)
+    assert (shop.status.share, shop.tasks(is_on_trial=False)) == (100, shop.first)
     seen = []
-    shop.cluster.store.watch(lambda _: seen.append((shop.cluster.service(shop.id).canary, shop.images())))
+    shop.cluster.store.watch(lambda _: seen.append((shop.cluster.service(shop.id).trial, shop.images())))
     shop.serve()
     assert {tuple(images) for status, images in seen if status is None} == {("new",) * 4}
     shop.assert_ends_with("new", UpdateState.COMPLETED)
@@ -167,7 +167,7 @@ def test_failed_connections_are_errors_once_the_tasks_had_time_to_open_their_por
 def test_canary_that_keeps_refusing_connections_passes_no_step_and_rolls_back() -> None:
     shop = Shop(web("new", interval="5s"))
     shop.cluster.run_agents()
-    refusing = ServiceTraffic(canary=RouteCounts(100), refusing=frozenset({shop.tasks(is_canary=True)[0].id}))
+    refusing = ServiceTraffic(canary=RouteCounts(100), refusing=frozenset({shop.tasks(is_on_trial=True)[0].id}))
     shop.cluster.traffic[shop.id] = refusing
     shop.cluster.wait(59)
     assert shop.status.step == 0
@@ -189,7 +189,7 @@ def test_canary_that_keeps_refusing_connections_passes_no_step_and_rolls_back() 
     ],
 )
 def test_errors_fail_a_canary_only_if_the_old_tasks_do_better(counts: tuple[int, int, int, int], fails: bool) -> None:
-    assert bool(too_many_errors(CanaryStatus(1, 0, 10, 1, *counts), Canary((10,)))) == fails
+    assert bool(too_many_errors(Trial(1, 0, 10, 1, *counts), Canary((10,)))) == fails
 
 
 @pytest.mark.parametrize(
@@ -208,7 +208,7 @@ def test_errors_fail_a_canary_only_if_the_old_tasks_do_better(counts: tuple[int,
 def test_aborts_fail_a_canary_only_if_it_is_clearly_worse(
     new: tuple[int, int], old: tuple[int, int], fails: bool
 ) -> None:
-    status = CanaryStatus(requests=new[0], aborts=new[1], old_requests=old[0], old_aborts=old[1])
+    status = Trial(requests=new[0], aborts=new[1], old_requests=old[0], old_aborts=old[1])
     assert bool(too_many_aborts(status, Canary((10,)))) == fails
 
 
@@ -275,7 +275,7 @@ def test_early_promotion_keeps_old_tasks_until_new_ones_run() -> None:
 def test_canary_that_ends_rolls_back(state: TaskState) -> None:
     shop = Shop(web("new"))
     shop.serve(requests=0, seconds=600)
-    (canary,) = shop.tasks(is_canary=True)
+    (canary,) = shop.tasks(is_on_trial=True)
     shop.cluster.report(canary.id, state)
     assert f"early termination of task {canary.id}" in shop.message
     shop.assert_rolled_back()
@@ -297,20 +297,20 @@ def test_failed_old_task_is_restarted_with_the_old_spec_and_policy() -> None:
     new = web("new", steps="0,100", promote="manual")
     shop = Shop(replace(new, task=replace(new.task, restart=RestartPolicy(RestartCondition.NONE))))
     shop.cluster.run_agents()
-    canaries = shop.tasks(is_canary=True)
+    canaries = shop.tasks(is_on_trial=True)
     shop.cluster.report(shop.first[0].id, TaskState.FAILED)
     shop.finish()
-    assert (shop.images(), shop.tasks(is_canary=True)) == (["old"] * 4, canaries)
-    assert {task.status.state for task in shop.tasks(is_canary=False)} == {TaskState.RUNNING}
+    assert (shop.images(), shop.tasks(is_on_trial=True)) == (["old"] * 4, canaries)
+    assert {task.status.state for task in shop.tasks(is_on_trial=False)} == {TaskState.RUNNING}
 
 
 def test_drain_moves_old_and_new_tasks_with_their_own_specs() -> None:
     shop = Shop(web("new", steps="0,100"))
     shop.cluster.run_agents()
-    node = shop.cluster.node(shop.tasks(is_canary=True)[0].node_id)
+    node = shop.cluster.node(shop.tasks(is_on_trial=True)[0].node_id)
     shop.cluster.put_node(replace(node, spec=replace(node.spec, availability=Availability.DRAIN)))
     shop.finish()
-    assert (shop.images(), shop.images(is_canary=True)) == (["old"] * 4, ["new"] * 4)
+    assert (shop.images(), shop.images(is_on_trial=True)) == (["old"] * 4, ["new"] * 4)
     assert all(task.node_id != node.id and task.status.started_at for task in shop.cluster.live(shop.id))
 
 
@@ -320,7 +320,7 @@ def test_scaling_continues_the_step_and_survives_a_rollback(replicas: int, canar
     shop.serve(seconds=10)
     shop.update(web("new", replicas, steps="50"))
     shop.finish()
-    assert (shop.images(), shop.images(is_canary=True)) == (["old"] * replicas, ["new"] * canaries)
+    assert (shop.images(), shop.images(is_on_trial=True)) == (["old"] * replicas, ["new"] * canaries)
     assert (shop.status.share, shop.status.requests) == (50, 100)
     shop.cluster.roll_back(shop.id)
     shop.assert_ends_with("old", UpdateState.ROLLBACK_COMPLETED, replicas)
@@ -330,8 +330,8 @@ def test_second_update_replaces_the_canary_and_keeps_the_old_spec_for_a_rollback
     shop = Shop(web("new"))
     shop.serve()
     shop.update(web("newer"))
-    assert (shop.status.step, shop.status.share, shop.images(is_canary=True)) == (0, 0, ["newer"])
-    shop.cluster.report(shop.tasks(is_canary=True)[0].id, TaskState.RUNNING)
+    assert (shop.status.step, shop.status.share, shop.images(is_on_trial=True)) == (0, 0, ["newer"])
+    shop.cluster.report(shop.tasks(is_on_trial=True)[0].id, TaskState.RUNNING)
     shop.cluster.wait(5)
     assert shop.status.share == 0  # the first canary still runs, and its open requests may fail
     shop.serve(errors=100, seconds=3)
@@ -345,15 +345,15 @@ def test_update_to_the_old_spec_ends_the_canary() -> None:
     shop.serve()
     shop.update(web("old"))
     shop.assert_ends_with("old", UpdateState.UNKNOWN)
-    assert shop.tasks(is_canary=False) == shop.first
+    assert shop.tasks(is_on_trial=False) == shop.first
 
 
 def test_other_steps_begin_again_with_the_same_tasks() -> None:
     shop = Shop(web("new", steps="50"))
     shop.serve(seconds=10)
-    canaries = shop.tasks(is_canary=True)
+    canaries = shop.tasks(is_on_trial=True)
     shop.update(web("new", steps="5,20"))
-    assert (shop.status.share, shop.status.requests, shop.tasks(is_canary=True)) == (5, 0, canaries)
+    assert (shop.status.share, shop.status.requests, shop.tasks(is_on_trial=True)) == (5, 0, canaries)
 
 
 @pytest.mark.parametrize("image", ["new", "newer"])
@@ -399,7 +399,7 @@ def test_removal_of_the_service_removes_all_tasks() -> None:
 @pytest.mark.parametrize("old", [spec(4, image="old"), web("old", 0), web("new", 2, steps="")])
 def test_no_canary_without_old_tasks_to_replace_that_serve_routes(old: ServiceSpec) -> None:
     shop = Shop(web("new"), old)
-    assert shop.cluster.service(shop.id).canary is None
+    assert shop.cluster.service(shop.id).trial is None
     shop.finish()
     assert shop.images() == ["new"] * 4
 

@@ -1,4 +1,4 @@
-"""A switch is the canary update of a release: it has one step, which moves all clients to the new tasks at once.
+"""Runs the switch of a release, which moves all clients to the new tasks at once.
 
 The old tasks run on without clients until the release has passed its watch, so a revert only switches back.
 """
@@ -9,12 +9,12 @@ from itertools import chain, count, islice
 
 from core.ids import IdSource
 from core.model import (
-    CanaryStatus,
     FailureAction,
     Service,
     ServiceSpec,
     Task,
     TaskState,
+    Trial,
     UpdateOrder,
     UpdateState,
     UpdateStatus,
@@ -31,16 +31,16 @@ from manager.queries.releases import active_release, is_past_watch
 from manager.queries.sidecars import is_sidecar, sidecars_of
 from manager.queries.tasks import is_live, is_wanted, replaces_tasks, replicas_of, want
 from manager.queries.waits import may_still_run
-from manager.routing.canary_checks import obstacle, shared_change
-from manager.routing.canary_status import (
+from manager.state.store import Transaction, View
+from manager.trials.canary_checks import obstacle, shared_change
+from manager.trials.status import (
     continue_rolling,
     in_progress,
     old_spec,
     promote,
-    start_canaries,
-    stop_canaries,
+    start_new_tasks,
+    stop_new_tasks,
 )
-from manager.state.store import Transaction, View
 
 _ALL = 100
 """The share of the new tasks once they have the clients."""
@@ -50,46 +50,46 @@ def begin_switch(tx: Transaction, before: Service, service: Service, old_clients
     """Turn the update from `before` to the stored `service` into a switch, if the service allows one."""
     if not _may_switch(tx, before, service):
         return
-    old_version = before.canary.old_version if before.canary else before.spec_version
+    old_version = before.trial.old_version if before.trial else before.spec_version
     status = service.update_status or UpdateStatus(UpdateState.UPDATING, now, message=IN_PROGRESS)
-    canary = CanaryStatus(old_version, is_switch=True, old_clients=old_clients)
-    tx.change(service, canary=canary, previous_spec=old_spec(before), update_status=status)
+    trial = Trial(old_version, is_switch=True, old_clients=old_clients)
+    tx.change(service, trial=trial, previous_spec=old_spec(before), update_status=status)
 
 
-def advance_switch(tx: Transaction, service: Service, canaries: Sequence[Task], ids: IdSource, now: int) -> None:
-    """Take the next step of a switch in which no new task has failed. `canaries` are the wanted new tasks."""
-    stored = service.canary
+def advance_switch(tx: Transaction, service: Service, new_tasks: Sequence[Task], ids: IdSource, now: int) -> None:
+    """Take the next step of a switch in which no new task has failed. `new_tasks` are the wanted new tasks."""
+    stored = service.trial
     assert stored is not None
     needed = replicas_of(service)
     if not 0 < needed <= MAX_SWITCHED:  # the service was scaled
         promote(tx, service, f"the service has {needed} replicas now", now)
         return
-    if needed > 1 and not stored.share and _lacks_room(canaries, now):
-        stop_canaries(tx, service)
+    if needed > 1 and not stored.share and _lacks_room(new_tasks, now):
+        stop_new_tasks(tx, service)
         continue_rolling(tx, service, "the nodes have no room for all new tasks, so they start in batches", now)
         return
-    _keep_number(tx, service, canaries, ids, now)
+    _keep_number(tx, service, new_tasks, ids, now)
     status = _next_status(tx, service, stored, now)
     if status != stored:
         side = "new" if status.share else "old"
         progress = in_progress(service, f"clients go to the {side} tasks", now)
-        tx.change(service, canary=status, update_status=progress)
+        tx.change(service, trial=status, update_status=progress)
         return
     is_watched = status.step_started_at > 0 and now >= watch_end(tx, service) and not _is_held(tx, service)
-    if is_watched and _healthy_slots(tx, service, is_canary=True) >= needed:
+    if is_watched and _healthy_slots(tx, service, is_on_trial=True) >= needed:
         _retire_old_tasks(tx, service, now)
 
 
 def watch_end(view: View, service: Service) -> int:
     """Return the time (ns) at which the new tasks of a switch have all served for their monitor period."""
-    assert service.canary is not None
-    return service.canary.step_started_at + (config_of(view, service).monitor or DEFAULT_MONITOR)
+    assert service.trial is not None
+    return service.trial.step_started_at + (config_of(view, service).monitor or DEFAULT_MONITOR)
 
 
 def _may_switch(view: View, before: Service, service: Service) -> bool:
     spec = service.spec
     settings = settings_of(spec)
-    if not settings.updates.switch or settings.canary is not None or service.canary is not None:
+    if not settings.updates.switch or settings.canary is not None or service.trial is not None:
         return False
     if is_unfinished(before) and not is_switching(before):
         return False  # the old tasks have several specs
@@ -114,32 +114,32 @@ def _runs_only(view: View, service: Service, spec: ServiceSpec) -> bool:
     return bool(running) and not any(replaces_tasks(task.spec, spec.task) for task in running)
 
 
-def _lacks_room(canaries: Sequence[Task], now: int) -> bool:
-    unplaced = [task for task in canaries if task.status.state < TaskState.ASSIGNED and task.status.err]
+def _lacks_room(new_tasks: Sequence[Task], now: int) -> bool:
+    unplaced = [task for task in new_tasks if task.status.state < TaskState.ASSIGNED and task.status.err]
     return any(now >= (task.meta.created_at or now) + ROOM_WAIT for task in unplaced)
 
 
-def _keep_number(tx: Transaction, service: Service, canaries: Sequence[Task], ids: IdSource, now: int) -> None:
+def _keep_number(tx: Transaction, service: Service, new_tasks: Sequence[Task], ids: IdSource, now: int) -> None:
     """Start or remove new tasks until there is one for each replica. They take the slots of the old tasks first."""
     needed = replicas_of(service)
-    healthy_first = sorted(canaries, key=lambda task: (not is_healthy(tx, task), task.slot))
+    healthy_first = sorted(new_tasks, key=lambda task: (not is_healthy(tx, task), task.slot))
     for task in healthy_first[needed:]:
         want(tx, task, TaskState.REMOVE)
     used = {task.slot for task in tx.tasks_of_service(service.id) if is_wanted(task)}
-    preferred = sorted(used - {task.slot for task in canaries})
+    preferred = sorted(used - {task.slot for task in new_tasks})
     further = (slot for slot in count(1) if slot not in used)
-    missing = max(0, needed - len(canaries))
-    start_canaries(tx, service, list(islice(chain(preferred, further), missing)), ids, now)
+    missing = max(0, needed - len(new_tasks))
+    start_new_tasks(tx, service, list(islice(chain(preferred, further), missing)), ids, now)
 
 
-def _next_status(view: View, service: Service, stored: CanaryStatus, now: int) -> CanaryStatus:
+def _next_status(view: View, service: Service, stored: Trial, now: int) -> Trial:
     """Return the status that gives the clients to the new tasks once all are ready.
 
     While some are missing, the clients stay where they are, unless only the other version has a healthy task. A
     silent node is no reason to switch back, because the new tasks of other services may need this version.
     """
-    new = _healthy_slots(view, service, is_canary=True)
-    old = _healthy_slots(view, service, is_canary=False)
+    new = _healthy_slots(view, service, is_on_trial=True)
+    old = _healthy_slots(view, service, is_on_trial=False)
     if new >= replicas_of(service):
         return replace(stored, share=_ALL, step_started_at=stored.step_started_at or now)
     incomplete = replace(stored, step_started_at=0)
@@ -152,15 +152,15 @@ def _next_status(view: View, service: Service, stored: CanaryStatus, now: int) -
     return incomplete
 
 
-def _healthy_slots(view: View, service: Service, is_canary: bool) -> int:
-    tasks = (task for task in view.tasks_of_service(service.id) if task.is_canary == is_canary)
+def _healthy_slots(view: View, service: Service, is_on_trial: bool) -> int:
+    tasks = (task for task in view.tasks_of_service(service.id) if task.is_on_trial == is_on_trial)
     return len({task.slot for task in tasks if is_healthy(view, task)})
 
 
 def _only_awaits_nodes(view: View, service: Service) -> bool:
     """Return whether each replica has a new task that runs, if only on a silent node."""
     running = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING)
-    slots = {task.slot for task in running if task.is_canary and is_wanted(task) and may_still_run(view, task)}
+    slots = {task.slot for task in running if task.is_on_trial and is_wanted(task) and may_still_run(view, task)}
     return len(slots) >= replicas_of(service) and any(map(is_silent, view.nodes()))
 
 
@@ -172,7 +172,7 @@ def _is_held(view: View, service: Service) -> bool:
 
 def _retire_old_tasks(tx: Transaction, service: Service, now: int) -> None:
     tasks = list(tx.tasks_of_service(service.id))
-    slots = {task.slot for task in tasks if task.is_canary and is_wanted(task)}
+    slots = {task.slot for task in tasks if task.is_on_trial and is_wanted(task)}
     for task in tasks:
         if task.slot not in slots:
             want(tx, task, TaskState.REMOVE)

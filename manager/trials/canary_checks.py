@@ -9,8 +9,8 @@ from core.settings.service import settings_of
 from manager.orchestrator.ordered import ORDERED, is_ordered
 from manager.queries.lookup import find_service
 from manager.queries.mounts import mounted_by
-from manager.routing.canary_status import needs_canary, old_spec, promote
 from manager.state.store import Transaction, View
+from manager.trials.status import needs_canary, old_spec, promote
 
 MAX_REPLICAS = 250
 """A promotion changes all tasks in one log entry."""
@@ -37,7 +37,7 @@ def check_canary(view: View, spec: ServiceSpec, service: Service | None) -> None
 def promote_service(tx: Transaction, ref: str, now: int, by: str = "") -> None:
     """Skip the remaining steps of a canary update. Raise NotFound, or FailedPrecondition if there is no canary."""
     service = find_service(tx, ref)
-    if service.canary is None:
+    if service.trial is None:
         last = f" ({service.update_status.message})" if service.update_status else ""
         raise FailedPrecondition(f"service {service.spec.name} has no canary to promote{last}")
     promote(tx, service, f"the canary was promoted by {by or 'hand'}", now)

@@ -1,0 +1,219 @@
+"""Takes the steps of a canary update, and judges the requests of its new tasks."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from math import ceil
+
+from core.clock import SECOND
+from core.ids import IdSource
+from core.model import Service, Task, TaskState, Trial, UpdateState, UpdateStatus
+from core.model.traffic import RouteCounts
+from core.settings.canary import MIN_REQUESTS, Canary
+from core.settings.service import settings_of
+from core.units import format_duration
+from manager.orchestrator.update_status import CANARY_FAILED
+from manager.queries.tasks import is_live, is_running, is_wanted, replicas_of
+from manager.routing.traffic import REPORT_DELAY, ServiceTraffic, is_clearly_worse
+from manager.state.store import Transaction, View
+from manager.trials.status import fail, promote, start_new_tasks
+
+_STORE_PERIOD = 3 * SECOND
+"""The shortest time (ns) between two writes that change only the counts."""
+OPENING_TIME = 60 * SECOND
+"""For how long (ns) a canary may refuse connections. Without a health check, a task runs before its port is open."""
+_MIN_ABORTS = 5
+"""Fewer aborts never cause a rollback, because clients also leave for their own reasons."""
+
+
+@dataclass(slots=True)
+class Observed:
+    """The state of a trial that only this leader keeps."""
+
+    stored: Trial
+    status: Trial
+    """`stored` with the newest counts."""
+    sums: ServiceTraffic
+    """The sums that the counts include."""
+    refusing_since: dict[str, int]
+    """Maps the ids of the canaries that refuse connections to the time (ns) at which they began to."""
+    stored_at: int
+
+    def add(self, sums: ServiceTraffic, canaries: Sequence[Task], now: int) -> None:
+        new, old = sums.canary - self.sums.canary, sums.stable - self.sums.stable
+        self.sums = sums
+        refusing = (task.id for task in canaries if task.id in sums.refusing)
+        self.refusing_since = {task_id: self.refusing_since.get(task_id, now) for task_id in refusing}
+        if any(now < task.meta.updated_at + OPENING_TIME for task in canaries):
+            new = replace(new, failed_connections=0)
+        # Without a share, the requests went to the canaries of an earlier update.
+        self.status = _with_counts(self.status, new if self.status.share else RouteCounts(), old)
+
+
+def advance_canary(
+    tx: Transaction, service: Service, seen: Observed, canaries: Sequence[Task], ids: IdSource, limit: int, now: int
+) -> None:
+    """Take the next step of a canary update in which no new task has failed. Write until `tx.mark` reaches `limit`."""
+    settings = settings_of(service.spec).canary
+    if settings is None:
+        return
+    status = seen.status
+    if failure := too_many_errors(status, settings) or too_many_aborts(status, settings):
+        fail(tx, service, failure, now)
+        return
+    running = sum(is_running(tx, task) for task in canaries)
+    if running and not seen.refusing_since and _has_passed(status, settings, now):
+        if status.step + 1 < len(settings.steps):
+            status = replace(status, step=status.step + 1, step_started_at=0)
+        elif not settings.is_manual:
+            promote(tx, service, "the canary was promoted", now)
+            return
+    needed = tasks_for(settings, status.step, replicas_of(service))
+    missing = min(needed - len(canaries), limit - tx.mark)
+    if missing > 0:
+        start_new_tasks(tx, service, _free_slots(tx, service, canaries)[:missing], ids, now)
+    is_due = not status.step_started_at and 0 < needed <= running
+    if is_due and not _has_earlier_canaries(tx, service, now) and not _is_scaling_down(tx, service):
+        status = _started(status, settings.steps[status.step], now)
+    message = _message(service, status, settings, now)
+    if _store(tx, service, status, message, seen.stored_at, now):
+        seen.stored = status
+        seen.status = status
+        seen.stored_at = now
+
+
+def tasks_for(settings: Canary, step: int, replicas: int) -> int:
+    """Return the number of canaries of a step. A step without requests has the tasks of the next step."""
+    share = next((share for share in settings.steps[step:] if share), 100)
+    return ceil(replicas * share / 100)
+
+
+def too_many_errors(status: Trial, settings: Canary) -> str:
+    """Return why the counts require a rollback, or an empty string.
+
+    If the old tasks exceed the limit too, for example because a database is down, then either side is worse by chance
+    half of the time. So the new tasks must then be clearly worse.
+    """
+    if status.requests < MIN_REQUESTS:
+        return ""
+    if 100 * status.errors <= settings.max_errors * status.requests:
+        return ""
+    old_tasks_fail = 100 * status.old_errors > settings.max_errors * status.old_requests
+    if old_tasks_fail and not is_clearly_worse(status.errors, status.requests, status.old_errors, status.old_requests):
+        return ""
+    compared = f", and {status.old_errors} of {status.old_requests} to the old tasks" if status.old_requests else ""
+    return (
+        f"{CANARY_FAILED}{status.errors} of {status.requests} requests to the new tasks failed "
+        f"({100 * status.errors / status.requests:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
+    )
+
+
+def too_many_aborts(status: Trial, settings: Canary) -> str:
+    """Return why the clients that have left require a rollback, or an empty string. Tasks that hang cause no errors.
+
+    Some clients always leave, and all clients of an endless stream do. So the new tasks must be clearly worse.
+    """
+    total, old_total = status.requests + status.aborts, status.old_requests + status.old_aborts
+    if total < MIN_REQUESTS or status.aborts < _MIN_ABORTS or 100 * status.aborts <= settings.max_errors * total:
+        return ""
+    if old_total and not is_clearly_worse(status.aborts, total, status.old_aborts, old_total):
+        return ""
+    compared = f", and on {status.old_aborts} of {old_total} to the old tasks" if old_total else ""
+    return (
+        f"{CANARY_FAILED}clients gave up on {status.aborts} of {total} requests to the new tasks "
+        f"({100 * status.aborts / total:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
+    )
+
+
+def _started(status: Trial, share: int, now: int) -> Trial:
+    """Return the status at the start of a step. If old tasks get no more requests, keep their counts to compare."""
+    if share == 100:
+        return replace(status, share=share, step_started_at=now, requests=0, errors=0, aborts=0)
+    return Trial(status.old_version, status.step, share, now)
+
+
+def _has_earlier_canaries(view: View, service: Service, now: int) -> bool:
+    """Return whether routers may still report requests of stopped canaries, which would count against the new ones."""
+    stopped = (task for task in view.tasks_of_service(service.id) if task.is_on_trial and not is_wanted(task))
+    return any(is_running(view, task) or now < task.meta.updated_at + REPORT_DELAY for task in stopped)
+
+
+def _is_scaling_down(view: View, service: Service) -> bool:
+    """Return whether slots are about to be removed, perhaps with their canaries."""
+    return sum(any(map(is_wanted, tasks)) for tasks in view.slots(service.id).values()) > replicas_of(service)
+
+
+def _with_counts(status: Trial, new: RouteCounts, old: RouteCounts) -> Trial:
+    """Add the counts. A failed connection counts as a failed request, also if another task has then served it."""
+    return replace(
+        status,
+        requests=status.requests + new.requests + new.failed_connections,
+        errors=status.errors + new.server_errors + new.failed_connections,
+        old_requests=status.old_requests + old.requests + old.failed_connections,
+        old_errors=status.old_errors + old.server_errors + old.failed_connections,
+        aborts=status.aborts + new.aborts,
+        old_aborts=status.old_aborts + old.aborts,
+    )
+
+
+def _is_over(status: Trial, settings: Canary, now: int) -> bool:
+    return 0 < status.step_started_at <= now - settings.interval
+
+
+def _has_passed(status: Trial, settings: Canary, now: int) -> bool:
+    return _is_over(status, settings, now) and (not status.share or status.requests >= MIN_REQUESTS)
+
+
+def _free_slots(view: View, service: Service, canaries: Iterable[Task]) -> list[int]:
+    """Return the slots without a canary. Those whose old task has ended for good come first."""
+    taken = {task.slot for task in canaries}
+    found = [
+        (any(map(is_live, tasks)), int(slot))
+        for slot, tasks in view.slots(service.id).items()
+        if slot not in taken and any(task.desired_state < TaskState.REMOVE for task in tasks)
+    ]
+    return [slot for _, slot in sorted(found)]
+
+
+def _message(service: Service, status: Trial, settings: Canary, now: int) -> str:
+    """Return what the update does or waits for. The text has no counts, so it changes seldom."""
+    share = settings.steps[status.step]
+    step = f"canary step {status.step + 1} of {len(settings.steps)}"
+    if not replicas_of(service):
+        return f"{step}: waiting, because the service has 0 replicas"
+    if not status.step_started_at:
+        return f"{step}: starting new tasks for {share}% of the requests"
+    text = f"{step}: new tasks get {share}% of the requests"
+    if wait := _awaited(service.spec.name, status, settings, now):
+        return f"{text}; waiting for {wait}"
+    return f"{text} for {format_duration(settings.interval)}"
+
+
+def awaited(service: Service, now: int) -> str:
+    """Return what the service's canary waits for besides the end of its interval; empty if there is nothing."""
+    status, settings = service.trial, settings_of(service.spec).canary if service.trial else None
+    if status is None or settings is None or not status.step_started_at or not replicas_of(service):
+        return ""
+    return _awaited(service.spec.name, status, settings, now)
+
+
+def _awaited(name: str, status: Trial, settings: Canary, now: int) -> str:
+    if settings.is_manual and status.step + 1 == len(settings.steps):
+        return f"`pyswarm service promote {name}`"
+    if _is_over(status, settings, now) and not _has_passed(status, settings, now):
+        return f"{MIN_REQUESTS} responses, or for `pyswarm service promote {name}`"
+    return ""
+
+
+def _store(tx: Transaction, service: Service, status: Trial, message: str, stored_at: int, now: int) -> bool:
+    """Store the status if it has changed enough. Return whether it was stored.
+
+    Counts must have grown by a tenth, which makes the writes and events of a long step ever rarer.
+    """
+    stored, update = service.trial, service.update_status or UpdateStatus(UpdateState.UPDATING, now)
+    assert stored is not None
+    is_same = (status.step, status.step_started_at, message) == (stored.step, stored.step_started_at, update.message)
+    has_grown = 10 * (status.requests + status.aborts) > 11 * (stored.requests + stored.aborts)
+    if is_same and not (has_grown and now >= stored_at + _STORE_PERIOD):
+        return False
+    tx.update(replace(service, trial=status, update_status=replace(update, message=message)))
+    return True

@@ -1,0 +1,103 @@
+"""The controller of switches and canary updates."""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from core.clock import SECOND
+from core.ids import IdSource
+from core.model import Release, Service, Task, TaskState, Trial
+from core.units import format_duration
+from manager.orchestrator.retries import is_excused
+from manager.orchestrator.rollout import PLACEMENT_LIMIT
+from manager.orchestrator.update_status import early_end
+from manager.queries.releases import services_of
+from manager.queries.tasks import ended_by_itself, is_wanted, was_evicted
+from manager.routing.traffic import Traffic
+from manager.state.store import Event, Transaction
+from manager.state.worklist import Timers, Worklist
+from manager.trials.canary import OPENING_TIME, Observed, advance_canary
+from manager.trials.status import fail
+from manager.trials.switch import advance_switch
+
+MAX_WRITES = 200
+"""A step ends when it has made at least this number of writes."""
+_PERIOD = SECOND
+"""The time (ns) between two checks of the traffic."""
+
+
+class TrialSupervisor:
+    """Implements `manager.state.controller_runner.Controller`.
+
+    It must run before ReplicatedOrchestrator, which would restart a failed new task.
+    """
+
+    def __init__(self, ids: IdSource, traffic: Traffic) -> None:
+        self._ids = ids
+        self._traffic = traffic
+        self._services: Worklist[str] = Worklist()
+        self._timers: Timers[str] = Timers()
+        self._observed: dict[str, Observed] = {}
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        self._services.extend(service.id for service in tx.services() if service.trial)
+        return now
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        for event in events:
+            item = event.object
+            if isinstance(item, Service) and item.trial:
+                self._services.add(item.id)
+            elif isinstance(item, Task) and item.service_id in self._observed:
+                self._services.add(item.service_id)
+            elif isinstance(item, Release):  # a switch waits for its release
+                self._services.extend(service.id for service in services_of(tx, item.stack).values() if service.trial)
+        self._services.extend(self._timers.take_due(now))
+        # There is no limit on the services of one step, so that no failed new task is restarted before it is seen.
+        # A full transaction also stops the restarts.
+        limit = tx.mark + MAX_WRITES
+        while self._services and not tx.is_full:
+            self._process(tx, self._services.pop(), limit, now)
+        return now if self._services or tx.mark >= limit else self._timers.next
+
+    def _process(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
+        service = tx.service(service_id)
+        if service is None or service.trial is None:
+            self._observed.pop(service_id, None)
+            return
+        wanted = filter(is_wanted, tx.tasks_of_service(service_id))
+        new_tasks = [task for task in wanted if task.is_on_trial and not task.is_leaving]
+        seen = self._observe(service_id, service.trial, new_tasks, now)
+        self._timers.set(service_id, now + _PERIOD)
+        judged = [task for task in new_tasks if not is_excused(tx, service, task)]
+        if failure := _failed_task(judged, seen.refusing_since, now):
+            fail(tx, service, failure, now)
+        elif service.trial.is_switch:
+            advance_switch(tx, service, new_tasks, self._ids, now)
+        else:
+            advance_canary(tx, service, seen, new_tasks, self._ids, limit, now)
+            if tx.mark >= limit:
+                self._timers.set(service_id, now)
+
+    def _observe(self, service_id: str, stored: Trial, new_tasks: Sequence[Task], now: int) -> Observed:
+        """Add the latest traffic to the service's counts. Start from `stored` if another writer has changed it."""
+        sums = self._traffic(service_id)
+        seen = self._observed.get(service_id)
+        if seen is None or seen.stored != stored:
+            seen = Observed(stored, stored, sums, {}, now)
+            self._observed[service_id] = seen
+        seen.add(sums, new_tasks, now)
+        return seen
+
+
+def _failed_task(new_tasks: Iterable[Task], refusing_since: Mapping[str, int], now: int) -> str:
+    """Return the failure of a new task that has ended, refuses connections or has not started in time, if any."""
+    for task in new_tasks:
+        if ended_by_itself(task) and not was_evicted(task):
+            return early_end(task)
+        if now >= refusing_since.get(task.id, now) + OPENING_TIME:
+            return f"because task {task.id} has refused the routers' connections for {format_duration(OPENING_TIME)}"
+        check = task.spec.container.health_check
+        limit = PLACEMENT_LIMIT + (check.start_period if check else 0)
+        if task.status.state < TaskState.RUNNING and now >= (task.meta.created_at or now) + limit:
+            problem = "has found no node" if task.status.state < TaskState.ASSIGNED else "has not become healthy"
+            return f"because task {task.id} {problem} for {format_duration(limit)}: {task.status.err}".rstrip(": ")
+    return ""

@@ -19,7 +19,10 @@ LEVEL_0_4 = 6
 LEVEL_0_5 = 7
 """Version 0.5.0 adds safeguards for volumes and their backups, the detection of cloned nodes, releases that keep
 the old version during their watch, the routes' `check`, and tasks that wait for their node or their replacement."""
-LEVEL = LEVEL_0_5
+LEVEL_0_6 = 8
+"""Version 0.6.0 adds the plans of releases, the reasons of stops, and tasks that are prepared before the stop of the
+task that they replace."""
+LEVEL = LEVEL_0_6
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"
 """The header with the level in the daemon's response to a ping. An older daemon ignores newer fields of requests."""

@@ -2287,11 +2287,14 @@ class UpdateStatus(_message.Message):
     COMPLETED_AT_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     IS_FOR_SIDECARS_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     state: _builtins.int
     started_at: _builtins.int
     completed_at: _builtins.int
     message: _builtins.str
     is_for_sidecars: _builtins.bool
+    @_builtins.property
+    def details(self) -> Global___UpdateDetails: ...
     def __init__(
         self,
         *,
@@ -2300,14 +2303,66 @@ class UpdateStatus(_message.Message):
         completed_at: _builtins.int = ...,
         message: _builtins.str = ...,
         is_for_sidecars: _builtins.bool = ...,
+        details: Global___UpdateDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "is_for_sidecars", b"is_for_sidecars", "message", b"message", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "details", b"details", "is_for_sidecars", b"is_for_sidecars", "message", b"message", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UpdateStatus: _TypeAlias = UpdateStatus  # noqa: Y015
+
+@_typing.final
+class UpdateDetails(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    IS_REQUESTED_FIELD_NUMBER: _builtins.int
+    summary: _builtins.str
+    is_requested: _builtins.bool
+    @_builtins.property
+    def failure(self) -> Global___UpdateFailure: ...
+    def __init__(
+        self,
+        *,
+        summary: _builtins.str = ...,
+        failure: Global___UpdateFailure | None = ...,
+        is_requested: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "is_requested", b"is_requested", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpdateDetails: _TypeAlias = UpdateDetails  # noqa: Y015
+
+@_typing.final
+class UpdateFailure(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    text: _builtins.str
+    task_id: _builtins.str
+    cause: _builtins.str
+    def __init__(
+        self,
+        *,
+        text: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+        cause: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "task_id", b"task_id", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpdateFailure: _TypeAlias = UpdateFailure  # noqa: Y015
 
 @_typing.final
 class Trial(_message.Message):
@@ -2916,6 +2971,8 @@ class Task(_message.Message):
     IS_LEAVING_FIELD_NUMBER: _builtins.int
     IS_BYPASSED_FIELD_NUMBER: _builtins.int
     IS_EXCUSED_FIELD_NUMBER: _builtins.int
+    STOP_REASON_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2930,6 +2987,8 @@ class Task(_message.Message):
     is_leaving: _builtins.bool
     is_bypassed: _builtins.bool
     is_excused: _builtins.bool
+    stop_reason: _builtins.str
+    replaces: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2977,10 +3036,12 @@ class Task(_message.Message):
         is_leaving: _builtins.bool = ...,
         is_bypassed: _builtins.bool = ...,
         is_excused: _builtins.bool = ...,
+        stop_reason: _builtins.str = ...,
+        replaces: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015
@@ -3582,6 +3643,7 @@ class VolumeRuns(_message.Message):
     IS_MANUAL_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
     FOLLOWS_RESTORE_FIELD_NUMBER: _builtins.int
+    WAITS_FOR_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3597,6 +3659,7 @@ class VolumeRuns(_message.Message):
     is_manual: _builtins.bool
     release: _builtins.int
     follows_restore: _builtins.bool
+    waits_for: _builtins.str
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -3618,10 +3681,11 @@ class VolumeRuns(_message.Message):
         is_manual: _builtins.bool = ...,
         release: _builtins.int = ...,
         follows_restore: _builtins.bool = ...,
+        waits_for: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "follows_restore", b"follows_restore", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "follows_restore", b"follows_restore", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5918,6 +5982,7 @@ class ReleaseOptions(_message.Message):
     ORIGIN_FIELD_NUMBER: _builtins.int
     COMMIT_TIME_FIELD_NUMBER: _builtins.int
     IS_RESTART_FIELD_NUMBER: _builtins.int
+    MAY_STOP_FIRST_FIELD_NUMBER: _builtins.int
     is_ordered: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -5933,6 +5998,8 @@ class ReleaseOptions(_message.Message):
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def origin(self) -> Global___Origin: ...
+    @_builtins.property
+    def may_stop_first(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -5949,10 +6016,11 @@ class ReleaseOptions(_message.Message):
         origin: Global___Origin | None = ...,
         commit_time: _builtins.int = ...,
         is_restart: _builtins.bool = ...,
+        may_stop_first: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "keep_paused", b"keep_paused", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5998,6 +6066,7 @@ class ReleasedService(_message.Message):
     HAD_COMPLETED_FIELD_NUMBER: _builtins.int
     IS_REMOVED_LAST_FIELD_NUMBER: _builtins.int
     CONFLICT_FIELD_NUMBER: _builtins.int
+    PLAN_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     action: _builtins.str
     is_one_shot: _builtins.bool
@@ -6010,6 +6079,8 @@ class ReleasedService(_message.Message):
     def after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def awaits(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def plan(self) -> Global___UpdatePlan: ...
     def __init__(
         self,
         *,
@@ -6023,16 +6094,55 @@ class ReleasedService(_message.Message):
         had_completed: _builtins.bool = ...,
         is_removed_last: _builtins.bool = ...,
         conflict: _builtins.str = ...,
+        plan: Global___UpdatePlan | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "replicas", b"replicas"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "plan", b"plan", "replicas", b"replicas"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "replicas", b"replicas", "spared", b"spared"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "plan", b"plan", "replicas", b"replicas", "spared", b"spared"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
     _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__replicas) -> _WhichOneofReturnType__replicas | None: ...
 
 Global___ReleasedService: _TypeAlias = ReleasedService  # noqa: Y015
+
+@_typing.final
+class UpdatePlan(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    METHOD_FIELD_NUMBER: _builtins.int
+    WHY_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    HAS_OUTAGE_FIELD_NUMBER: _builtins.int
+    LACKS_ROOM_FIELD_NUMBER: _builtins.int
+    FOLLOWS_FIELD_NUMBER: _builtins.int
+    UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    method: _builtins.str
+    why: _builtins.str
+    key: _builtins.str
+    has_outage: _builtins.bool
+    lacks_room: _builtins.bool
+    unplaceable: _builtins.str
+    @_builtins.property
+    def follows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        method: _builtins.str = ...,
+        why: _builtins.str = ...,
+        key: _builtins.str = ...,
+        has_outage: _builtins.bool = ...,
+        lacks_room: _builtins.bool = ...,
+        follows: _abc.Iterable[_builtins.str] | None = ...,
+        unplaceable: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "key", b"key", "lacks_room", b"lacks_room", "method", b"method", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpdatePlan: _TypeAlias = UpdatePlan  # noqa: Y015
 
 @_typing.final
 class ReleaseSpecs(_message.Message):

@@ -87,6 +87,8 @@ class VolumeRuns:
     """For the latest backup: see `BackupSnapshot.release`."""
     follows_restore: bool = False
     """Whether a user has restored the volume since its last backup, whose data may be what the user has replaced."""
+    waits_for: str = ""
+    """What keeps the running backup from stopping the volume's tasks. Its node has no job for it meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -80,6 +80,7 @@ from core.model.releases import (
     ReleaseSpecs,
     ReleaseWatch,
     RemovedService,
+    UpdatePlan,
     WantedService,
 )
 from core.model.router_settings import AcmeAccount, AcmeSettings, Router, RouterSpec
@@ -148,6 +149,8 @@ from core.model.status import (
     Shortage,
     TaskStatus,
     Trial,
+    UpdateDetails,
+    UpdateFailure,
     UpdateStatus,
 )
 from core.model.task import FailureStreak, MainTask, Peers, Task
@@ -351,7 +354,10 @@ __all__ = [
     "Trial",
     "Ulimit",
     "UpdateConfig",
+    "UpdateDetails",
+    "UpdateFailure",
     "UpdateOrder",
+    "UpdatePlan",
     "UpdateState",
     "UpdateStatus",
     "User",

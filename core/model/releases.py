@@ -41,6 +41,27 @@ class ReleaseOptions:
     commit_time: int = 0
     is_restart: bool = False
     """Whether the release replaces tasks, and keeps the services' settings."""
+    may_stop_first: tuple[str, ...] = ()
+    """The names of the services whose files demand no order. They stop first if there is no room for one more task."""
+
+
+@dataclass(frozen=True, slots=True)
+class UpdatePlan:
+    """Says how a release replaces the tasks of a service."""
+
+    method: str = ""
+    """A `core.settings.releases.Method`; empty if no task is replaced."""
+    why: str = ""
+    key: str = ""
+    """The key of the compose file, or the label, that changes the method; empty if none does."""
+    has_outage: bool = False
+    """Whether the service has no running task for a while."""
+    lacks_room: bool = False
+    """Whether the method was chosen because the nodes have no room for the one that the service's settings give."""
+    follows: tuple[str, ...] = ()
+    """The services that must have replaced their tasks first, because they need the same room."""
+    unplaceable: str = ""
+    """Names a new task that no node could run, with the reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +83,8 @@ class ReleasedService:
     """Whether the service stays until the watch is over."""
     conflict: str = ""
     """Why a release with a watch removes the service before it changes the others."""
+    plan: UpdatePlan | None = None
+    """None for a removal, under the policy `swarm`, and in records from before feature level 8."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -159,6 +159,26 @@ class PortError:
 
 
 @dataclass(frozen=True, slots=True)
+class UpdateFailure:
+    text: str = ""
+    """The end of the update's message, such as `due to failure or early termination of task ID: CAUSE`."""
+    task_id: str = ""
+    """Empty if a canary update has had too many errors."""
+    cause: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateDetails:
+    """What the message of an update says, for programs."""
+
+    summary: str = ""
+    """The message without what the update waits for. A completed automatic rollback keeps that of its start."""
+    failure: UpdateFailure | None = None
+    is_requested: bool = False
+    """Whether a user or a release has requested this rollback."""
+
+
+@dataclass(frozen=True, slots=True)
 class UpdateStatus:
     state: UpdateState = UpdateState.UNKNOWN
     started_at: int = 0
@@ -166,6 +186,8 @@ class UpdateStatus:
     message: str = ""
     is_for_sidecars: bool = False
     """Whether only sidecars have changed. An automatic rollback then keeps this service's spec."""
+    details: UpdateDetails | None = None
+    """None in records from before feature level 8."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,6 +100,10 @@ class Task:
     """Whether the task only runs on until another task of its slot does. See `manager.orchestrator.moves`."""
     is_bypassed: bool = False
     """Whether clients go to the service's other tasks, because this task's node is down."""
+    stop_reason: str = ""
+    """Why the managers have stopped the task: a `core.settings.stops.StopReason`."""
+    replaces: str = ""
+    """The id of the task whose stop this one awaits, and whose reserved room it may share. Empty once it may start."""
 
     @property
     def shown_slot(self) -> int:

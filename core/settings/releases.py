@@ -49,6 +49,18 @@ class Action(StrEnum):
     """A rollback leaves a one-shot service alone."""
 
 
+class Method(StrEnum):
+    """How a release replaces the tasks of a service."""
+
+    SWITCH = "switch"
+    """All new tasks start beside the old ones, which stay until the watch is over."""
+    BATCHES = "batches"
+    """Each old task stops when its successor is ready."""
+    STOP_FIRST = "stop-first"
+    """Each old task stops when its successor is prepared, and then that starts."""
+    CANARY = "canary"
+
+
 class Spared(StrEnum):
     """Why a revert leaves a service alone."""
 

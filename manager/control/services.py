@@ -16,7 +16,6 @@ from core.model import (
     ServiceSpec,
     TaskState,
     UpdateOrder,
-    UpdateState,
     UpdateStatus,
 )
 from core.settings.routes import is_router
@@ -28,7 +27,8 @@ from manager.control.superseding import note_change, note_removal
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
-from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, starts_first, state_of
+from manager.orchestrator.update_details import requested_rollback
+from manager.orchestrator.update_status import HALTED, is_unfinished, starts_first, state_of
 from manager.queries.handover import may_share_ports
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
@@ -159,7 +159,7 @@ def restore_spec(tx: Transaction, service: Service, previous: ServiceSpec, now: 
         check_cron(tx, previous, service)
         tx.update(updated_job(tx, service, with_spec(service, previous, None, by), now, is_rollback=True))
         return
-    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=REQUESTED_ROLLBACK)
+    status = requested_rollback(now)
     stop_new_tasks(tx, service)
     spec = with_kept_replicas(previous, service.spec)
     tx.update(replace(with_spec(service, spec, status, by), trial=None))

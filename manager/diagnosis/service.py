@@ -20,14 +20,8 @@ from manager.diagnosis.tasks import assigned
 from manager.images.findings import missing_copies
 from manager.networks import ambiguous_names
 from manager.orchestrator.start_conditions import has_completed
-from manager.orchestrator.update_status import (
-    HALTED,
-    REQUESTED_ROLLBACK,
-    ROLLING,
-    author_of_revert,
-    failure_of,
-    state_of,
-)
+from manager.orchestrator.update_details import REQUESTED_ROLLBACK, failure_of
+from manager.orchestrator.update_status import HALTED, ROLLING, author_of_revert, state_of
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Severity, about, subject_of, whole_seconds
 from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark

@@ -17,6 +17,7 @@ from core.model import (
     Task,
     TaskState,
     UpdateConfig,
+    UpdateFailure,
     UpdateOrder,
     UpdateState,
 )
@@ -25,7 +26,8 @@ from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace
 from manager.orchestrator.retries import backoff_end, is_excused
 from manager.orchestrator.slot_states import Phase, SlotState, SlotTable, Trait
-from manager.orchestrator.update_status import early_end, state_of
+from manager.orchestrator.update_details import early_end, task_problem
+from manager.orchestrator.update_status import state_of
 from manager.queries import members
 from manager.queries.bindings import absent_volume, bindings_of
 from manager.queries.nodes import is_usable, must_leave
@@ -94,8 +96,7 @@ class Rollout:
         """Slots whose delay and monitoring are over."""
         self._since: dict[Slot, tuple[str, int]] = {}
         """Maps slots to the new task's id, and the time (ns) when this task was first seen running."""
-        self._failed: dict[Slot, str] = {}
-        """Maps failed slots to messages."""
+        self._failed: dict[Slot, UpdateFailure] = {}
         for slot in starting:
             self._included.add(slot)
             self.begin(slot)
@@ -153,7 +154,7 @@ class Rollout:
         """Return the next slot to replace. Slots whose task is still starting come first."""
         return next(iter(self.slots.having(Trait.UNSETTLED) or self.dirty))
 
-    def failure(self, config: UpdateConfig) -> str | None:
+    def failure(self, config: UpdateConfig) -> UpdateFailure | None:
         """Return the last failure if more slots have failed than the configuration allows."""
         if len(self._failed) <= config.max_failure_ratio * len(self._included):
             return None
@@ -283,7 +284,7 @@ class Rollout:
             return SlotState(Phase.EXCUSED)
         state.traits.add(Trait.OVERDUE)
         limit = format_duration(PLACEMENT_LIMIT)
-        self._failed[check.slot] = f"because task {task.id} has found no node for {limit}: {task.status.err}"
+        self._failed[check.slot] = task_problem(task, f"has found no node for {limit}: {task.status.err}")
         return state
 
     def _while_running(self, check: SlotCheck, task: Task) -> SlotState:

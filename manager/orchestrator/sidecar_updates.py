@@ -7,14 +7,8 @@ status, which follows the main service's (see manager.orchestrator.update_status
 from dataclasses import replace
 
 from core.model import Service, TaskState, UpdateState, UpdateStatus
-from manager.orchestrator.update_status import (
-    HALTED,
-    IN_PROGRESS,
-    REQUESTED_ROLLBACK,
-    is_forward,
-    is_unfinished,
-    write_status,
-)
+from manager.orchestrator.update_details import details_of, with_message
+from manager.orchestrator.update_status import HALTED, IN_PROGRESS, is_forward, is_unfinished, write_status
 from manager.queries.sidecars import sidecars_of
 from manager.queries.tasks import has_old_sidecar, has_old_spec, is_wanted, newest
 from manager.state.store import Transaction, View
@@ -36,9 +30,9 @@ def include_sidecars(tx: Transaction, main: Service, now: int) -> Service:
     status = UpdateStatus(
         UpdateState.UPDATING if is_update else UpdateState.ROLLBACK_STARTED,
         started_at=now,
-        message=IN_PROGRESS if is_update else "rollback in progress",
         is_for_sidecars=not has_new_spec,
     )
+    status = with_message(status, IN_PROGRESS if is_update else "rollback in progress")
     for sidecar in changed:
         if sidecar.update_status is None:
             tx.update(replace(sidecar, update_status=UpdateStatus(UpdateState.UPDATING)))
@@ -48,7 +42,7 @@ def include_sidecars(tx: Transaction, main: Service, now: int) -> Service:
 def _has_changed(view: View, main: Service, sidecar: Service) -> bool:
     """Return whether the sidecar has a change that no update of the groups includes yet."""
     if sidecar.update_status is not None:
-        return sidecar.update_status.message == REQUESTED_ROLLBACK and is_unfinished(sidecar)
+        return details_of(sidecar.update_status).is_requested and is_unfinished(sidecar)
     for tasks in view.slots(main.id).values():
         last = newest(task for task in tasks if task.desired_state < TaskState.REMOVE)
         if any(has_old_sidecar(view, task, sidecar) for task in tasks if task is last or is_wanted(task)):

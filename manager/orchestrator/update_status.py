@@ -1,6 +1,5 @@
 """Reads and writes `Service.update_status`, the state of a rolling update. The messages begin like Docker's."""
 
-import re
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -8,15 +7,15 @@ from core.model import (
     FailureAction,
     Service,
     ServiceSpec,
-    Task,
-    TaskState,
     UpdateConfig,
+    UpdateFailure,
     UpdateOrder,
     UpdateState,
     UpdateStatus,
 )
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from core.settings.service import settings_of, with_kept_replicas
+from manager.orchestrator.update_details import ROLLED_BACK, details_of, failure_of, with_message, with_note
 from manager.queries.bindings import exclusive_volumes
 from manager.queries.clients import is_switching, listens
 from manager.queries.route_owners import route_conflict
@@ -28,12 +27,6 @@ from manager.state.store import Transaction, View
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 HALTED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 IN_PROGRESS = "update in progress"
-REQUESTED_ROLLBACK = "manually requested rollback"
-CANARY_FAILED = "because of the canary's errors: "
-"""Precedes the counts in the message of a rollback."""
-_ROLLED_BACK = "rollback completed"
-_WAITING = re.compile(r": task \S+ waits: .*", re.DOTALL)
-_FAILURE = re.compile(r"(?:due to failure or early termination of|because) task ([^\s:;]+):? ?(.*)", re.DOTALL)
 _UPDATE = (UpdateState.UPDATING, UpdateState.PAUSED, UpdateState.COMPLETED)
 _ROLLBACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 
@@ -94,12 +87,12 @@ def _releases_with_overlap(view: View, service: Service) -> bool:
 
 
 def begin(tx: Transaction, service: Service, now: int) -> Service:
-    return write_status(tx, service, UpdateStatus(UpdateState.UPDATING, started_at=now, message=IN_PROGRESS))
+    return write_status(tx, service, with_message(UpdateStatus(UpdateState.UPDATING, started_at=now), IN_PROGRESS))
 
 
 def wait_for(tx: Transaction, service: Service, reason: str) -> Service:
     """Store the reason why the update waits, or remove the stored reason if `reason` is empty. Return the service."""
-    before = _WAITING.sub("", _status(service).message)
+    before = details_of(_status(service)).summary
     message = f"{before}: task {reason}" if reason else before
     if _status(service).message == message:
         return service
@@ -107,34 +100,41 @@ def wait_for(tx: Transaction, service: Service, reason: str) -> Service:
 
 
 def finish(tx: Transaction, service: Service, now: int) -> None:
-    rolled_back = state_of(service) in _ROLLBACK
-    state = UpdateState.ROLLBACK_COMPLETED if rolled_back else UpdateState.COMPLETED
-    message = _ROLLED_BACK if rolled_back else "update completed"
-    if rolled_back and any(failure_of(_status(service))):
-        message += f": {_WAITING.sub('', _status(service).message)}"
-    write_status(tx, service, replace(_status(service), state=state, completed_at=now, message=message))
+    status = replace(_status(service), completed_at=now)
+    details = details_of(status)
+    if status.state not in _ROLLBACK:
+        status = with_message(replace(status, state=UpdateState.COMPLETED), "update completed")
+    elif details.failure is None:
+        status = with_message(replace(status, state=UpdateState.ROLLBACK_COMPLETED), ROLLED_BACK)
+    else:
+        status = replace(status, state=UpdateState.ROLLBACK_COMPLETED, message=f"{ROLLED_BACK}: {details.summary}")
+    write_status(tx, service, status)
 
 
-def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
-    """Pause the update, or roll it back if configured, after too many tasks have failed.
-
-    The status message ends with `failure`, such as `due to failure or early termination of task ID: CAUSE`.
-    """
-    if state_of(service) in _ROLLBACK:
-        _pause(tx, service, UpdateState.ROLLBACK_PAUSED, f"rollback paused {failure}")
-        return
-    members = _changed_members(tx, service) if config_of(tx, service).failure_action is FailureAction.ROLLBACK else []
+def fail(tx: Transaction, service: Service, failure: UpdateFailure, now: int) -> None:
+    """Pause the update, or roll it back if configured, after too many tasks have failed."""
+    rolls_back = state_of(service) not in _ROLLBACK and config_of(tx, service).failure_action is FailureAction.ROLLBACK
+    members = _changed_members(tx, service) if rolls_back else []
     if obstacle := _rollback_obstacle(tx, members, failure):
-        _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}; not rolled back, because {obstacle}")
+        pause(tx, service, with_note(failure, f"not rolled back, because {obstacle}"))
     elif any(member.previous_spec is not None for member in members):
         roll_back(tx, service, failure, now)
     else:
-        _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}")
+        pause(tx, service, failure)
 
 
-def roll_back(tx: Transaction, service: Service, failure: str, now: int) -> None:
+def pause(tx: Transaction, service: Service, failure: UpdateFailure) -> None:
+    status = _status(service)
+    if status.state in _ROLLBACK:
+        status = with_message(replace(status, state=UpdateState.ROLLBACK_PAUSED), "rollback paused", failure)
+    else:
+        status = with_message(replace(status, state=UpdateState.PAUSED), "update paused", failure)
+    write_status(tx, service, status)
+
+
+def roll_back(tx: Transaction, service: Service, failure: UpdateFailure, now: int) -> None:
     """Restore the previous specs of the service and of its sidecars, as far as the update has changed them."""
-    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=f"update rolled back {failure}")
+    status = with_message(UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now), "update rolled back", failure)
     former = replace(service, spec_version=service.spec_version + 1)
     for member in _changed_members(tx, service):
         if member.previous_spec is None:
@@ -159,29 +159,10 @@ def author_of_revert(release_number: int) -> str:
 
 
 def _author_of_rollback(service: Service) -> str:
-    """Return who undoes the update. A switch goes back before its release knows of the failure."""
+    """Return who undoes the update."""
     if service.release is not None and is_switching(service):
         return author_of_revert(service.release.number)
     return "the cluster"
-
-
-def early_end(task: Task) -> str:
-    """Return the failure of an update whose new task has ended by itself."""
-    cause = task.status.err or ("exit code 0" if task.status.state is TaskState.COMPLETE else "")
-    return f"due to failure or early termination of task {task.id}: {cause}".rstrip(": ")
-
-
-def failure_of(status: UpdateStatus) -> tuple[str, str]:
-    """Return the id of the task that made the update fail, and the cause. Both are empty if nothing failed.
-
-    A canary with too many errors has a cause, but no task.
-    """
-    message = _WAITING.sub("", status.message)
-    match = _FAILURE.search(message)
-    if match is None:
-        return "", message.partition(CANARY_FAILED)[2]
-    cause = match[2].removeprefix("; ")
-    return match[1], f"it {cause}" if cause.startswith("has ") else cause
 
 
 def failure_message(view: View, service: Service) -> str:
@@ -190,7 +171,7 @@ def failure_message(view: View, service: Service) -> str:
     task_id, cause = failure_of(status)
     if not (task_id or cause or status.state in HALTED):
         return ""
-    message = _WAITING.sub("", status.message).removeprefix(f"{_ROLLED_BACK}: ")
+    message = details_of(status).summary
     task = None if cause else view.task(task_id)  # a leader of an earlier version names only the task
     return f"{message}: {task.status.err}" if task is not None and task.status.err else message
 
@@ -199,10 +180,6 @@ def _missing_dependencies(view: View, spec: ServiceSpec) -> str:
     """Return the names of deleted secrets and configs that `spec` refers to."""
     missing = [(key_of(item), name_of(item)) for item in references_of(spec.task.container)]
     return ", ".join(f"{noun_of(key[0])} {name}" for key, name in missing if view.secret_or_config(key) is None)
-
-
-def _pause(tx: Transaction, service: Service, state: UpdateState, message: str) -> None:
-    write_status(tx, service, replace(_status(service), state=state, message=message))
 
 
 def _status(service: Service) -> UpdateStatus:
@@ -220,9 +197,8 @@ def _changed_members(view: View, service: Service) -> list[Service]:
     return sidecars if _is_for_sidecars(service) else [service, *sidecars]
 
 
-def _rollback_obstacle(view: View, members: Sequence[Service], failure: str) -> str:
-    match = _FAILURE.search(failure)
-    failed = view.task(match[1]) if match else None
+def _rollback_obstacle(view: View, members: Sequence[Service], failure: UpdateFailure) -> str:
+    failed = view.task(failure.task_id)
     has_previous = any(member.previous_spec is not None for member in members)
     for member in members:
         if member.previous_spec is None:

@@ -11,11 +11,11 @@ from core.model.traffic import RouteCounts
 from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
 from core.units import format_duration
-from manager.orchestrator.update_status import CANARY_FAILED
+from manager.orchestrator.update_details import canary_errors, with_message
 from manager.queries.tasks import is_live, is_running, is_wanted, replicas_of
 from manager.routing.traffic import REPORT_DELAY, ServiceTraffic, is_clearly_worse
 from manager.state.store import Transaction, View
-from manager.trials.status import fail, promote, start_new_tasks
+from manager.trials.status import promote, start_new_tasks, undo_trial
 
 _STORE_PERIOD = 3 * SECOND
 """The shortest time (ns) between two writes that change only the counts."""
@@ -57,8 +57,8 @@ def advance_canary(
     if settings is None:
         return
     status = seen.status
-    if failure := too_many_errors(status, settings) or too_many_aborts(status, settings):
-        fail(tx, service, failure, now)
+    if counts := too_many_errors(status, settings) or too_many_aborts(status, settings):
+        undo_trial(tx, service, canary_errors(counts), now)
         return
     running = sum(is_running(tx, task) for task in canaries)
     if running and not seen.refusing_since and _has_passed(status, settings, now):
@@ -102,7 +102,7 @@ def too_many_errors(status: Trial, settings: Canary) -> str:
         return ""
     compared = f", and {status.old_errors} of {status.old_requests} to the old tasks" if status.old_requests else ""
     return (
-        f"{CANARY_FAILED}{status.errors} of {status.requests} requests to the new tasks failed "
+        f"{status.errors} of {status.requests} requests to the new tasks failed "
         f"({100 * status.errors / status.requests:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
     )
 
@@ -119,7 +119,7 @@ def too_many_aborts(status: Trial, settings: Canary) -> str:
         return ""
     compared = f", and on {status.old_aborts} of {old_total} to the old tasks" if old_total else ""
     return (
-        f"{CANARY_FAILED}clients gave up on {status.aborts} of {total} requests to the new tasks "
+        f"clients gave up on {status.aborts} of {total} requests to the new tasks "
         f"({100 * status.aborts / total:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
     )
 
@@ -215,5 +215,5 @@ def _store(tx: Transaction, service: Service, status: Trial, message: str, store
     has_grown = 10 * (status.requests + status.aborts) > 11 * (stored.requests + stored.aborts)
     if is_same and not (has_grown and now >= stored_at + _STORE_PERIOD):
         return False
-    tx.update(replace(service, trial=status, update_status=replace(update, message=message)))
+    tx.update(replace(service, trial=status, update_status=with_message(update, message)))
     return True

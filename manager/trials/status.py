@@ -9,9 +9,20 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import Service, ServiceSpec, Task, TaskState, Trial, UpdateOrder, UpdateState, UpdateStatus
+from core.model import (
+    Service,
+    ServiceSpec,
+    Task,
+    TaskState,
+    Trial,
+    UpdateFailure,
+    UpdateOrder,
+    UpdateState,
+    UpdateStatus,
+)
 from core.settings.routes import PREFIX
 from core.settings.service import settings_of
+from manager.orchestrator.update_details import with_message, with_note
 from manager.orchestrator.update_status import config_of, roll_back
 from manager.queries.clients import is_healthy, is_switching
 from manager.queries.releases import has_same_settings
@@ -94,17 +105,18 @@ def in_progress(service: Service, reason: str, now: int) -> UpdateStatus:
     """Return the status of the service's update or rollback, with `reason` in its message."""
     status = service.update_status or UpdateStatus(started_at=now)
     if status.state is UpdateState.ROLLBACK_STARTED:
-        return replace(status, message=f"rollback in progress: {reason}")
-    return UpdateStatus(UpdateState.UPDATING, status.started_at, message=f"update in progress: {reason}")
+        return with_message(status, f"rollback in progress: {reason}")
+    return with_message(UpdateStatus(UpdateState.UPDATING, status.started_at), f"update in progress: {reason}")
 
 
-def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
+def undo_trial(tx: Transaction, service: Service, failure: UpdateFailure, now: int) -> None:
     """Stop the canaries, and restore the old spec. Keep the present routes if another service has taken an old one."""
     old = old_spec(service)
     if conflict := route_conflict(tx, old, service.spec):
         others = {key: value for key, value in old.labels.items() if not key.startswith(PREFIX)}
         routes = {key: value for key, value in service.spec.labels.items() if key.startswith(PREFIX)}
-        old, failure = replace(old, labels=others | routes), f"{failure}; the routes were kept, because {conflict}"
+        old = replace(old, labels=others | routes)
+        failure = with_note(failure, f"the routes were kept, because {conflict}")
     stop_new_tasks(tx, service)
     roll_back(tx, replace(service, previous_spec=old), failure, now)
 

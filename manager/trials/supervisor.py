@@ -4,18 +4,18 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.model import Release, Service, Task, TaskState, Trial
+from core.model import Release, Service, Task, TaskState, Trial, UpdateFailure
 from core.units import format_duration
 from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import PLACEMENT_LIMIT
-from manager.orchestrator.update_status import early_end
+from manager.orchestrator.update_details import early_end, task_problem
 from manager.queries.releases import services_of
 from manager.queries.tasks import ended_by_itself, is_wanted, was_evicted
 from manager.routing.traffic import Traffic
 from manager.state.store import Event, Transaction
 from manager.state.worklist import Timers, Worklist
 from manager.trials.canary import OPENING_TIME, Observed, advance_canary
-from manager.trials.status import fail
+from manager.trials.status import undo_trial
 from manager.trials.switch import advance_switch
 
 MAX_WRITES = 200
@@ -69,7 +69,7 @@ class TrialSupervisor:
         self._timers.set(service_id, now + _PERIOD)
         judged = [task for task in new_tasks if not is_excused(tx, service, task)]
         if failure := _failed_task(judged, seen.refusing_since, now):
-            fail(tx, service, failure, now)
+            undo_trial(tx, service, failure, now)
         elif service.trial.is_switch:
             advance_switch(tx, service, new_tasks, self._ids, now)
         else:
@@ -88,16 +88,16 @@ class TrialSupervisor:
         return seen
 
 
-def _failed_task(new_tasks: Iterable[Task], refusing_since: Mapping[str, int], now: int) -> str:
+def _failed_task(new_tasks: Iterable[Task], refusing_since: Mapping[str, int], now: int) -> UpdateFailure | None:
     """Return the failure of a new task that has ended, refuses connections or has not started in time, if any."""
     for task in new_tasks:
         if ended_by_itself(task) and not was_evicted(task):
             return early_end(task)
         if now >= refusing_since.get(task.id, now) + OPENING_TIME:
-            return f"because task {task.id} has refused the routers' connections for {format_duration(OPENING_TIME)}"
+            return task_problem(task, f"has refused the routers' connections for {format_duration(OPENING_TIME)}")
         check = task.spec.container.health_check
         limit = PLACEMENT_LIMIT + (check.start_period if check else 0)
         if task.status.state < TaskState.RUNNING and now >= (task.meta.created_at or now) + limit:
             problem = "has found no node" if task.status.state < TaskState.ASSIGNED else "has not become healthy"
-            return f"because task {task.id} {problem} for {format_duration(limit)}: {task.status.err}".rstrip(": ")
-    return ""
+            return task_problem(task, f"{problem} for {format_duration(limit)}: {task.status.err}".rstrip(": "))
+    return None

@@ -24,6 +24,7 @@ from core.settings.service import settings_of
 from core.settings.updates import MAX_SWITCHED
 from manager.orchestrator.moves import ROOM_WAIT
 from manager.orchestrator.rollout import DEFAULT_MONITOR
+from manager.orchestrator.update_details import with_message
 from manager.orchestrator.update_status import IN_PROGRESS, config_of, finish, is_unfinished
 from manager.queries.clients import is_healthy, is_switching
 from manager.queries.nodes import is_silent
@@ -51,7 +52,7 @@ def begin_switch(tx: Transaction, before: Service, service: Service, old_clients
     if not _may_switch(tx, before, service):
         return
     old_version = before.trial.old_version if before.trial else before.spec_version
-    status = service.update_status or UpdateStatus(UpdateState.UPDATING, now, message=IN_PROGRESS)
+    status = service.update_status or with_message(UpdateStatus(UpdateState.UPDATING, now), IN_PROGRESS)
     trial = Trial(old_version, is_switch=True, old_clients=old_clients)
     tx.change(service, trial=trial, previous_spec=old_spec(before), update_status=status)
 

@@ -28,7 +28,8 @@ from manager.diagnosis.status import skipped_slots
 from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
-from manager.orchestrator.update_status import config_of, failure_of
+from manager.orchestrator.update_details import failure_of
+from manager.orchestrator.update_status import config_of
 from manager.queries import members
 from manager.queries.clients import is_switched, is_switching, listens
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from core.model import UpdateState, UpdateStatus
 from core.settings.labels import STACK
-from manager.orchestrator.update_status import CANARY_FAILED
 from manager.routing.settings import change_router
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster

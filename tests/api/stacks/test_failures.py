@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.model import LogLine, TaskState, UpdateState, UpdateStatus
-from manager.orchestrator.update_status import early_end
+from manager.orchestrator.update_details import early_end
 from manager.state.store import Transaction
 from pyswarm.cli.stack.plan import CHANGES
 from tests.support.commands.pyswarm_cli import PyswarmCli

@@ -19,7 +19,6 @@ from core.model.routes import Route
 from core.model.secrets_and_configs import key_of, references_of
 from core.model.traffic import RouteCounts
 from core.settings import canary, routes
-from manager.orchestrator.update_status import CANARY_FAILED
 from manager.routing.router_commands import update_router
 from manager.routing.servers import server_of
 from manager.routing.settings import router_of, router_service

@@ -6,7 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import FailureAction, Service, Task, TaskState, TaskStatus, UpdateConfig, UpdateState, UpdateStatus
-from manager.orchestrator.update_status import failure_of
+from manager.orchestrator.update_details import failure_of
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.updating import status
 

@@ -7,7 +7,7 @@ from core.levels import LEVEL_0_5
 from core.model import Peers, ReadyState, Task, TaskState
 from core.settings.service import settings_of
 from manager.queries.handover import rivals_of
-from manager.queries.tasks import is_running, is_wanted
+from manager.queries.tasks import counts_as_running, is_wanted
 from manager.queries.waits import may_still_run
 from manager.state.store import View, slot_of
 from manager.state.store.level import level_of
@@ -28,9 +28,9 @@ def peers_of(view: View, task: Task) -> Peers | None:
     others = _other_tasks(view, task)
     running = [other for other in others if other.status.state is TaskState.RUNNING and may_still_run(view, other)]
     checks = [other.status.readiness for other in running if other.status.readiness]
-    reachable = sorted(
-        (other for other in running if other.addresses and is_running(view, other)), key=is_wanted, reverse=True
-    )
+    reachable = [other for other in running if other.addresses and counts_as_running(view, other)]
+    staying = [other for other in reachable if is_wanted(other) and other.id != task.replaces]
+    reachable = staying or reachable
     peers = Peers(
         listen=any(check.state is ReadyState.READY or ports.intersection(check.open_ports) for check in checks),
         address=reachable[0].addresses[0].address.partition("/")[0] if reachable else "",
@@ -38,7 +38,7 @@ def peers_of(view: View, task: Task) -> Peers | None:
     )
     if level_of(view) < LEVEL_0_5:
         return peers
-    peers = replace(peers, keeps_running=bool(reachable) and is_wanted(reachable[0]))
+    peers = replace(peers, keeps_running=bool(staying))
     if ports:
         return peers
     return replace(peers, ports=next((check.open_ports for check in checks if check.open_ports), ()))

@@ -14,12 +14,12 @@ from core.model import (
     Service,
     ServiceMode,
     ServiceSpec,
-    TaskState,
     UpdateOrder,
     UpdateStatus,
 )
 from core.settings.routes import is_router
 from core.settings.service import with_kept_replicas
+from core.settings.stops import StopReason
 from manager.control.engine_checks import check_engine_needs
 from manager.control.networks import with_network_ids
 from manager.control.references import check_references
@@ -28,15 +28,16 @@ from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_details import requested_rollback
-from manager.orchestrator.update_status import HALTED, is_unfinished, starts_first, state_of
+from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.queries.handover import may_share_ports
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
-from manager.queries.tasks import want
+from manager.queries.update_order import starts_first
 from manager.routing.ports import own_ports, ports_of
 from manager.routing.route_checks import SpecChange, check_routes, with_route_ports
 from manager.routing.router_commands import refuse_router, refuse_router_name
 from manager.state.store import Transaction, View
+from manager.stops.gate import stop
 from manager.storage.paths.commands import check_limit
 from manager.storage.volumes.checks import check_label_levels
 from manager.teams import policy
@@ -238,7 +239,7 @@ def _for_group_of(tx: Transaction, service: Service, spec: ServiceSpec) -> Servi
     if not changes_group(service.spec, spec):
         return service
     for task in list(tx.tasks_of_service(service.id)):
-        want(tx, task, TaskState.REMOVE)
+        stop(tx, task, StopReason.REGROUPED, removes=True)
     return replace(service, rebalance=None)
 
 

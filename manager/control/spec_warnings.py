@@ -7,7 +7,7 @@ from core.host_addresses import is_loopback, is_wildcard
 from core.levels import LEVEL_0_3
 from core.model import Protocol, PublishMode, Service, ServiceSpec
 from core.settings.service import settings_of
-from manager.queries.tasks import is_running, replaces_tasks
+from manager.queries.tasks import counts_as_running, replaces_tasks
 from manager.state.store import View
 
 _PAGE = 4096
@@ -52,7 +52,7 @@ def protocol_warnings(view: View, spec: ServiceSpec, before: Service | None) -> 
     """Yield a warning for each port that gets another protocol, although its tasks stay. No check notices a mistake."""
     if before is None or replaces_tasks(before.spec.task, spec.task):
         return
-    if not any(is_running(view, task) for task in view.tasks_of_service(before.id)):
+    if not any(counts_as_running(view, task) for task in view.tasks_of_service(before.id)):
         return
     earlier = {route.port: route.protocol for route in settings_of(before.spec).routes}
     for port, route in {route.port: route for route in settings_of(spec).routes}.items():

@@ -6,7 +6,7 @@ from core.model import Node, Service, ServiceMode, Task, TaskState
 from manager.diagnosis.placement import is_on_down_node
 from manager.queries.clients import has_active_version, is_switching
 from manager.queries.sidecars import is_sidecar, main_of
-from manager.queries.tasks import is_running, is_wanted, iteration_of, replicas_of
+from manager.queries.tasks import counts_as_running, is_wanted, iteration_of, replicas_of
 from manager.state.store import Commit, Event, EventKind, Store, View
 
 
@@ -53,7 +53,7 @@ def _count_job(view: View, service: Service, tasks: list[Task]) -> TaskCounts:
 
 
 def _running(view: View, tasks: list[Task]) -> int:
-    return sum(is_running(view, task) for task in tasks)
+    return sum(counts_as_running(view, task) for task in tasks)
 
 
 class KnownCounts:

@@ -11,13 +11,14 @@ from manager.diagnosis.placement import is_on_down_node
 from manager.diagnosis.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.retries import backoff_end
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.finding import Code, Finding, Severity, whole_seconds
 from manager.queries.tasks import (
+    counts_as_running,
     ended_by_itself,
     in_order,
     is_dirty,
     is_live,
-    is_running,
     is_wanted,
     iteration_of,
     may_have,
@@ -63,7 +64,7 @@ def failures(view: View, service: Service, now: int) -> Iterator[Finding]:
     if severity is Severity.NOTE:
         yield Finding(Code.FAILURES, severity, message)
         return
-    if is_live(worst.newest) and is_running(view, worst.newest):
+    if condition_of(view, worst.newest) in RUNS:
         message += f"; the new task has run for {whole_seconds(now - worst.newest.meta.updated_at)}"
         message += f", and the last one ended after {whole_seconds(ran)}" if (ran := run_time(last.status)) else ""
     message += next_try(view, worst.newest, now)
@@ -146,7 +147,7 @@ def _severity(view: View, slot: _Failed, now: int) -> Severity:
         return Severity.ERROR
     if not is_live(newest) or is_fault_of_the_host(last) or is_on_down_node(view, newest):
         return Severity.NOTE
-    if not is_running(view, newest):
+    if not counts_as_running(view, newest):
         return Severity.ERROR
     age, before = now - newest.meta.updated_at, run_time(last.status)
     if age >= before * 3 // 2 + _MARGIN or (slot.number == 1 and before >= _EARLY):

@@ -5,12 +5,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from core.model import Node, NodeState, Service, ServiceMode, Task, TaskState
 from core.words import pluralize, shortened
-from manager.orchestrator.ordered import ORDERED, waits_for_slot
+from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait
 from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
 from manager.queries.tasks import example_task, host_of, is_live, may_have, neighbours, newest, satisfies, was_placed
+from manager.queries.update_order import ORDERED
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import View
 from manager.storage.paths.advice import access_of

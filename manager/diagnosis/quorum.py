@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from core.model import Service, Task, TaskState, Volume
 from manager.queries import members
 from manager.queries.bindings import absent_volume
+from manager.queries.conditions import serving_tasks
 from manager.queries.finding import Code, Finding, Severity
 from manager.queries.tasks import label_of, replicas_of
 from manager.state.store import View
@@ -17,7 +18,7 @@ def is_missing(view: View, service: Service, task: Task, now: int) -> bool:
         return False
     # A member is never stopped for its health check, so a long start must be reported.
     is_late = task.status.state is TaskState.STARTING and now - task.meta.updated_at >= members.RECOVERY_TIME
-    return members.is_unhealthy(task) or is_late or absent_volume(view, service, task.slot) is not None
+    return members.fails_health_check(task) or is_late or absent_volume(view, service, task.slot) is not None
 
 
 def of_members(view: View, service: Service, missing: Sequence[Task]) -> Iterator[Finding]:
@@ -25,7 +26,7 @@ def of_members(view: View, service: Service, missing: Sequence[Task]) -> Iterato
     quorum = members.quorum_of(service)
     if not quorum or not replicas_of(service):
         return
-    healthy = len(members.healthy(view, service))
+    healthy = len(serving_tasks(view, service))
     count = f"healthy members: {healthy} of {replicas_of(service)}, and the quorum is {quorum}"
     if not missing:
         yield Finding(Code.MEMBERS, Severity.NOTE, count)
@@ -44,7 +45,7 @@ def cost_of_loss(view: View, service: Service) -> Finding:
     """Return what happens to the service. `view` has the state after the loss of a member's node."""
     name = service.spec.name
     quorum = members.quorum_of(service)
-    if len(members.healthy(view, service)) >= quorum:
+    if len(serving_tasks(view, service)) >= quorum:
         return Finding(Code.FEWER_TASKS, Severity.NOTE, f"the quorum of {quorum} holds", services=(name,))
     message = f"the quorum of {quorum} is lost"
     remedy = "repair the members that are missing now"

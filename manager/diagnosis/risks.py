@@ -35,12 +35,13 @@ from manager.diagnosis.rehearsal import Rehearsal
 from manager.images.usage import last_copies_on
 from manager.queries import members
 from manager.queries.bindings import group_bindings, policy_of, present, unbound_volumes
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.data import data_mounts, unbound_data
 from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
 from manager.queries.nodes import hostname_of
 from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
-from manager.queries.tasks import is_live, is_running
+from manager.queries.tasks import is_live
 from manager.state.store import Transaction, View
 from manager.storage.paths.advice import folders_on
 from manager.storage.targets import cluster_plan
@@ -300,7 +301,7 @@ def _cost(view: View, service_id: str, lost: Sequence[Task], quorum: Finding, ow
     slots = (view.tasks_of_slot(service_id, task.slot) for task in lost if task.slot)
     next_tasks = [task for slot in slots for task in slot if is_live(task) and task.status.state < TaskState.RUNNING]
     moved = sum(task.status.state >= TaskState.ASSIGNED and task.node_id != lost[0].node_id for task in next_tasks)
-    has_others = any(is_live(task) and is_running(view, task) for task in view.tasks_of_service(service_id))
+    has_others = any(condition_of(view, task) in RUNS for task in view.tasks_of_service(service_id))
     name = service.spec.name
     if has_others and (moved >= len(lost) or not lost[0].slot):
         return None

@@ -16,6 +16,7 @@ from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
 from manager.diagnosis.releases import since_release, suspected_release
 from manager.diagnosis.service import of_service
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.finding import (
     START_TIME,
     Code,
@@ -29,7 +30,7 @@ from manager.queries.finding import (
     subject_of,
 )
 from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_dirty, is_live, is_running, is_wanted, replicas_of
+from manager.queries.tasks import is_dirty, is_live, replicas_of
 from manager.queries.teams import team_of
 from manager.routing.certificates.choice import certificate_for
 from manager.routing.certificates.findings import of_certificate
@@ -292,7 +293,7 @@ def of_router(view: View, now: int) -> Iterator[Finding]:
     service = router_service(view)
     if service is not None:
         yield from unserved_router_ports(view, service)
-        if any(is_wanted(task) and is_running(view, task) for task in view.tasks_of_service(service.id)):
+        if any(condition_of(view, task) in RUNS for task in view.tasks_of_service(service.id)):
             if message := failed_upgrade(view):
                 yield Finding(Code.ROUTER, Severity.WARNING, message)
             return

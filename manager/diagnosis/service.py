@@ -26,7 +26,7 @@ from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Sev
 from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark
 from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_trial
+from manager.queries.tasks import counts_as_running, host_of, is_dirty, is_live, replicas_of, service_for, without_trial
 from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import View
 from manager.storage.volumes import findings
@@ -248,7 +248,7 @@ def _replicas(view: View, service: Service, live: Sequence[Task], found: Sequenc
         return [Finding(Code.REPLICAS, Severity.NOTE, f"{name} has 0 replicas", "to start a task", command=start)]
     if mode.is_job or any(item.severity is not Severity.NOTE or item.code is Code.NOT_RESTARTED for item in found):
         return []
-    running = sum(is_running(view, task) and not is_dirty(view, task, service) for task in live)
+    running = sum(counts_as_running(view, task) and not is_dirty(view, task, service) for task in live)
     reachable = sum(not is_on_down_node(view, task) for task in live)
     desired = replicas_of(service) if mode is ServiceMode.REPLICATED else max(1, reachable)
     if running >= desired:

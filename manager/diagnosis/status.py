@@ -15,6 +15,7 @@ from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.rollout import goes_on_without
 from manager.orchestrator.update_status import failure_message, state_of
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.finding import ADVISORIES, Finding
 from manager.queries.members import quorum_of
 from manager.queries.nodes import must_leave
@@ -25,7 +26,6 @@ from manager.queries.tasks import (
     is_dead,
     is_dirty,
     is_live,
-    is_running,
     is_wanted,
     iteration_of,
     may_have,
@@ -190,7 +190,7 @@ def _has_usable_node(view: View, task: Task) -> bool:
     """Return whether the task has no node yet, or may go on where it is. A job finishes on a drained node."""
     if not task.node_id or not must_leave(view.node(task.node_id)):
         return True
-    return is_live(task) and is_running(view, task) and runs_to_its_end(view, task)
+    return condition_of(view, task) in RUNS and runs_to_its_end(view, task)
 
 
 def _has_succeeded(task: Task) -> bool:

@@ -9,6 +9,7 @@ from core.settings.service import settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.services import restarted_services
 from manager.queries import members
+from manager.queries.conditions import serving_tasks
 from manager.queries.tasks import suits_group
 from manager.state.store import View
 
@@ -41,7 +42,7 @@ def refusals_of_update(view: View, node: Node) -> Iterator[Hazard]:
 def waiting_updates(view: View, proposal: Proposal) -> Iterator[Hazard]:
     for service in restarted_services(view, proposal):
         quorum = settings_of(proposal.specs.get(service.spec.name, service.spec)).quorum
-        if quorum and 0 < (count := len(members.healthy(view, service))) <= quorum:
+        if quorum and 0 < (count := len(serving_tasks(view, service))) <= quorum:
             yield Hazard(
                 HazardCode.QUORUM,
                 f"only {count} of the members of {service.spec.name} are healthy, so the update cannot restart these "

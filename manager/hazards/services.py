@@ -11,11 +11,12 @@ from core.settings.paths import SHARED
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
-from manager.queries.bindings import size_of, starts_first, users_of
+from manager.queries.bindings import has_order_start_first, size_of, users_of
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import is_sidecar, main_of, members_of
-from manager.queries.tasks import is_running, is_wanted, replaces_tasks, satisfies
+from manager.queries.tasks import replaces_tasks, satisfies
 from manager.state.store import View
 from manager.storage.volumes import problems
 
@@ -166,7 +167,9 @@ def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
         service = main_of(view, restarted) or restarted
         tasks = _running(view, service)
         updated = replace(service, spec=proposal.specs.get(service.spec.name, service.spec))
-        if len(tasks) != 1 or (starts_first(view, updated) and not problems.exclusive_after_update(view, updated)):
+        if len(tasks) != 1 or (
+            has_order_start_first(view, updated) and not problems.exclusive_after_update(view, updated)
+        ):
             continue
         mounts = [mount for mount in _served(view, service, tasks) if not _is_shared(view, mount)]
         if mounts:
@@ -234,7 +237,7 @@ def rebalances(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def _running(view: View, service: Service) -> list[Task]:
     if service.spec.mode.is_job:
         return []
-    return [task for task in view.tasks_of_service(service.id) if is_wanted(task) and is_running(view, task)]
+    return [task for task in view.tasks_of_service(service.id) if condition_of(view, task) in RUNS]
 
 
 def _served(view: View, service: Service, tasks: Sequence[Task]) -> list[DataMount]:

@@ -25,7 +25,7 @@ from core.settings.proxy_protocol import proxy_versions, router_proxy_port
 from core.settings.routes import is_router
 from core.transport.port_table import Ports, PortTable, item_of
 from manager.networks.change_log import Log
-from manager.queries.clients import is_up, may_get_clients, with_affected_tasks
+from manager.queries.clients import is_reachable, may_get_clients, with_affected_tasks
 from manager.queries.handover import active_ports
 from manager.state.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
@@ -176,7 +176,7 @@ def _ports_of_task(task: Task, view: View) -> Ports:
     ports = [port for port in task.ports if port.publish_mode is PublishMode.INGRESS]
     container = task.status.container
     node = view.node(task.node_id) if ports else None
-    if node is None or container is None or not is_up(task, node) or not may_get_clients(view, task):
+    if node is None or container is None or not is_reachable(view, task) or not may_get_clients(view, task):
         return ()
     return tuple(_published(task.service_id, port, _backend(task, node, container.address, port)) for port in ports)
 

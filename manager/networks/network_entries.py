@@ -30,7 +30,6 @@ from core.settings.one_offs import OF_STACK
 from core.settings.routes import is_router
 from core.settings.task_template import hostname_of
 from core.settings.teams import stack_of
-from manager.queries.clients import is_up
 from manager.queries.encryption import can_encrypt
 
 SHORT_ID = 12
@@ -88,15 +87,14 @@ def peers_of(
 ) -> dict[str, NetworkPeer]:
     """Return the task's peer in each network; none if the task is not assigned yet or has ended.
 
-    In the networks that its team shares with others, its hostname does not resolve. `is_former` is the result of
-    `has_given_up_clients`.
+    In the networks that its team shares with others, its hostname does not resolve. `is_former` is whether only
+    old clients reach it.
     """
     if not (task.addresses and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING):
         return {}
     addresses: dict[str, tuple[str, ...]] = {}
     for item in task.addresses:
         addresses[item.network_id] = (*addresses.get(item.network_id, ()), _without_prefix(item.address))
-    runs = is_up(task, node)
     names = _names(task, node)
     node_addr = reach_of(node)[0]
     return {
@@ -108,9 +106,9 @@ def peers_of(
             task.service_id,
             () if network_id in ingress else names[:1] if network_id in shared else names,
             # The ingress state, not this value, determines which tasks get connections to published ports.
-            runs and may_serve and network_id not in ingress,
+            may_serve and network_id not in ingress,
             is_router(task),
-            serves_old_clients=runs and is_former and network_id not in ingress,
+            serves_old_clients=is_former and network_id not in ingress,
         )
         for network_id, found in addresses.items()
     }

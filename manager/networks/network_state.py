@@ -36,6 +36,7 @@ from manager.networks.network_entries import (
 from manager.networks.network_log import NetworkLog
 from manager.queries.clients import (
     has_given_up_clients,
+    is_reachable,
     may_get_clients,
     old_clients_of,
     with_affected_tasks,
@@ -282,8 +283,10 @@ class NetworkTable:
         is_allowed = view is None or (may_get_clients(view, task) and not is_former)
         shared = shared_networks(view, task.service_name, (one.network_id for one in task.addresses)) if view else ()
         peers = {}
-        if node is not None:
-            peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed, shared, is_former), node)
+        if view is not None and node is not None:
+            works = is_reachable(view, task)
+            peers = peers_of(task, node, self._ingress, works and is_allowed, shared, works and is_former)
+            peers = self._with_tunnel(peers, node)
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         is_withheld = peers and not is_allowed and task.desired_state < TaskState.SHUTDOWN
         (self._withheld.add if is_withheld else self._withheld.discard)(task.id)

@@ -6,7 +6,7 @@ A service's last tasks keep their clients, because their containers may well run
 from collections.abc import Sequence
 
 from core.model import Node, NodeState, Task, TaskState
-from manager.queries.clients import is_healthy
+from manager.queries.conditions import serves
 from manager.queries.nodes import node_changed
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import is_live
@@ -80,4 +80,4 @@ def _is_stranded(view: View, task: Task) -> bool:
 
 
 def _has_healthy_task(view: View, service_id: str, is_on_trial: bool) -> bool:
-    return any(task.is_on_trial == is_on_trial and is_healthy(view, task) for task in view.tasks_of_service(service_id))
+    return any(task.is_on_trial == is_on_trial and serves(view, task) for task in view.tasks_of_service(service_id))

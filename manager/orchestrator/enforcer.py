@@ -2,31 +2,23 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import replace
 
 from core.ids import IdSource
 from core.model import Node, Resources, ServiceMode, Task, TaskState, Team
-from manager.orchestrator.moves import moves_start_first
-from manager.orchestrator.restart import replace_task
+from core.settings.stops import StopReason
+from manager.orchestrator.moves import move
 from manager.queries.encryption import can_encrypt, uses_encrypted_network
-from manager.queries.members import quorum_of
 from manager.queries.nodes import is_usable
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import (
-    LOST_ENCRYPTION,
-    LOST_RESOURCES,
-    UNMET_CONSTRAINTS,
-    holds_slot,
     in_order,
-    is_dirty,
     is_live,
-    satisfies,
-    service_for,
 )
-from manager.queries.teams import is_open_to
-from manager.queries.waits import runs_to_its_end
-from manager.state.store import Event, EventKind, Transaction
+from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Worklist
+from manager.stops.gate import evict, reason_to_leave
+from manager.stops.guards import Wait
+from manager.stops.postponed import Postponed
 
 MAX_CHECKS = 1_000
 """A step ends when it has checked at least this number of tasks."""
@@ -37,12 +29,13 @@ class ConstraintEnforcer:
 
     Tasks are set to REJECTED if their node no longer satisfies their constraints or reservations, or can no longer
     encrypt their networks. The restart policy determines whether they are replaced. Tasks on paused and drained nodes
-    are not checked. Unmet constraints let a job finish, and move a replicated task as an update does.
+    are not checked. Unmet constraints move a replicated task as an update does.
     """
 
     def __init__(self, ids: IdSource) -> None:
         self._ids = ids
         self._nodes: Worklist[str] = Worklist()
+        self._postponed: Postponed[str] = Postponed()
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._nodes.extend(node.id for node in tx.nodes())
@@ -54,6 +47,7 @@ class ConstraintEnforcer:
                 self._nodes.add(event.object.id)
             elif isinstance(event.object, Team):
                 self.start(tx, now)
+        self._nodes.extend(self._postponed.take_due(tx, events))
         checks = 0
         while self._nodes:
             if checks >= MAX_CHECKS:
@@ -71,15 +65,17 @@ class ConstraintEnforcer:
         for task in in_order(tasks):
             if task.status.state < TaskState.ASSIGNED:
                 continue
-            if not is_open_to(tx, task.service_name, node):
-                _reject(tx, task, UNMET_CONSTRAINTS, now)
-            elif not _is_allowed(tx, node, task):
-                _move(tx, task, self._ids, now)
-            elif not can_encrypt(node) and uses_encrypted_network(tx, task):
-                _reject(tx, task, LOST_ENCRYPTION, now)
-            elif not free.reserve(task):
-                _reject(tx, task, LOST_RESOURCES, now)
+            reason = _why_unsuitable(tx, node, task, free)
+            main = main_task_of(tx, tx.task(task.id) or task)  # a sidecar takes its group along
+            if reason and is_live(main) and self._remove(tx, main, reason, now):
+                self._postponed.add(main, node_id)
         return len(tasks)
+
+    def _remove(self, tx: Transaction, task: Task, reason: StopReason, now: int) -> Wait | None:
+        service = tx.service(task.service_id)
+        if reason is StopReason.CONSTRAINT and service is not None and service.spec.mode is ServiceMode.REPLICATED:
+            return move(tx, service, task, reason, self._ids, now)
+        return evict(tx, task, reason, now)
 
 
 class _FreeResources:
@@ -112,42 +108,16 @@ class _FreeResources:
         return True
 
 
-def _is_allowed(tx: Transaction, node: Node, task: Task) -> bool:
-    """Return whether the node satisfies the current constraints of the task's service.
-
-    A run of a cron job keeps its constraints, because a deployment must not stop it.
-    """
-    if task.scheduled_at:
-        return satisfies(node, task.spec)
-    service = tx.service(task.service_id)
-    return service is None or satisfies(node, service_for(service, task).spec.task)
+def _why_unsuitable(view: View, node: Node, task: Task, free: _FreeResources) -> StopReason | None:
+    if reason := reason_to_leave(view, task):
+        return reason
+    if not can_encrypt(node) and uses_encrypted_network(view, task):
+        return StopReason.ENCRYPTION
+    if not task.replaces and not free.reserve(task):
+        return StopReason.RESOURCES
+    return None
 
 
 def _reservations(task: Task) -> Resources:
     resources = task.spec.resources
     return resources.reservations if resources and resources.reservations else Resources()
-
-
-def _move(tx: Transaction, task: Task, ids: IdSource, now: int) -> None:
-    """Take a task from a node that does not meet its constraints, as an update would. A sidecar moves its group."""
-    main = main_task_of(tx, tx.task(task.id) or task)
-    service = tx.service(main.service_id)
-    if service is None or not holds_slot(main) or runs_to_its_end(tx, main):
-        return
-    if quorum_of(service) and is_dirty(tx, main, service):
-        return  # the update replaces the members in turn
-    if service.spec.mode is not ServiceMode.REPLICATED:
-        _reject(tx, main, UNMET_CONSTRAINTS, now)
-    elif main.id == task.id and moves_start_first(tx, main):
-        tx.change(main, is_leaving=True)
-    else:
-        replace_task(tx, service, main, ids, now)
-
-
-def _reject(tx: Transaction, task: Task, reason: str, now: int) -> None:
-    """Reject the task. For a sidecar, reject its main task, so that the whole group moves."""
-    task = main_task_of(tx, tx.task(task.id) or task)
-    if not is_live(task):
-        return
-    status = replace(task.status, timestamp=now, state=TaskState.REJECTED, message=reason, err=reason)
-    tx.update(replace(task, status=status))

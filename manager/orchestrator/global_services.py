@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from core.ids import IdSource
 from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState, Team
+from core.settings.stops import StopReason
 from manager.orchestrator.restart import may_replace, restart
-from manager.queries.nodes import must_leave, node_changed
+from manager.queries.nodes import node_changed
 from manager.queries.paths import admits_all, changed_paths, is_checked, users_of, uses_of
 from manager.queries.sidecars import is_sidecar, main_of
 from manager.queries.tasks import (
@@ -19,11 +20,12 @@ from manager.queries.tasks import (
     spec_changed,
     successor,
     suits_group,
-    want,
 )
-from manager.queries.waits import must_give_up_node
+from manager.queries.teams import is_open_to
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
+from manager.stops.gate import reason_to_vacate, stop
+from manager.stops.postponed import Postponed
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -44,6 +46,7 @@ class GlobalOrchestrator:
         """Ended tasks whose replacement is delayed."""
         self._has_paths: dict[str, bool] = {}
         """Whether any node has the paths of a service, by service id. Valid for one step."""
+        self._postponed: Postponed[tuple[str, str]] = Postponed()
 
     def start(self, tx: Transaction, now: int) -> int | None:
         for service in tx.services():
@@ -56,6 +59,7 @@ class GlobalOrchestrator:
         for event in events:
             self._observe(tx, event)
         self._tasks.extend(self._timers.take_due(now))
+        self._pairs.extend(self._postponed.take_due(tx, events))
         begin = tx.mark
         while self._tasks or self._pairs:
             if tx.is_full or tx.mark - begin >= MAX_WRITES:
@@ -110,7 +114,7 @@ class GlobalOrchestrator:
         if task is None or service is None or not is_wanted(task):
             return
         if not may_have(tx, tx.node(task.node_id), service):
-            want(tx, task, TaskState.SHUTDOWN)
+            stop(tx, task, StopReason.ENDED)
             return
         time = restart(tx, service, task, self._ids, now)
         if time is not None:
@@ -124,24 +128,28 @@ class GlobalOrchestrator:
         if node is None:
             # The node was removed, so no agent reports on its tasks again, and their history is not needed.
             for task in tasks:
-                want(tx, task, TaskState.REMOVE)
+                stop(tx, task, StopReason.NODE_REMOVED, removes=True)
             return
         wanted = [task for task in tasks if is_wanted(task)]
         # Check ended tasks again, because the restart delay of the previous spec may no longer apply.
         self._tasks.extend(task.id for task in wanted if is_dead(task))
         live = [task for task in wanted if is_live(task)]
-        if must_leave(node):
+        if reason := reason_to_vacate(node) or self._why_unsuitable(tx, service, node, live):
             for task in live:
-                if must_give_up_node(tx, task):
-                    want(tx, task, TaskState.SHUTDOWN)
-        elif not suits_group(tx, node, service) or self._lacks_paths(tx, service, node, live):
-            for task in live:
-                want(tx, task, TaskState.SHUTDOWN)
+                if stop(tx, task, reason):
+                    self._postponed.add(task, (service_id, node_id))
         elif not any(is_dirty(tx, task, service) for task in live):
             for task in live[1:]:
-                want(tx, task, TaskState.SHUTDOWN)
+                stop(tx, task, StopReason.NOT_NEEDED)
             if not wanted and not service.halted and may_have(tx, node, service):
                 self._fill(tx, service, node_id, tasks, now)
+
+    def _why_unsuitable(self, tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> StopReason | None:
+        if not is_open_to(tx, service.spec.name, node):
+            return StopReason.TEAM
+        if not suits_group(tx, node, service) or self._lacks_paths(tx, service, node, live):
+            return StopReason.CONSTRAINT
+        return None
 
     def _lacks_paths(self, tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> bool:
         """Return whether the node needs a new task, but only other nodes have the task's paths. Other tasks stay."""

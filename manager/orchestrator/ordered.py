@@ -8,18 +8,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import Service, ServiceMode, ServiceSpec, Task, TaskState, TaskStatus
+from core.model import Service, Task, TaskState, TaskStatus
 from manager.queries.tasks import is_dirty, is_live, is_wanted, new_task
+from manager.queries.update_order import is_ordered
 from manager.queries.waits import may_still_run
 from manager.state.store import Transaction, View
 
-ORDERED = "pyswarm.ordered"
-"""The service's label. Its value is `true` or `false`, in any case."""
 _WAITING = "waiting for the previous slot"
-
-
-def is_ordered(spec: ServiceSpec) -> bool:
-    return spec.labels.get(ORDERED, "").lower() == "true" and spec.mode is ServiceMode.REPLICATED
 
 
 def waits_for_slot(task: Task) -> bool:

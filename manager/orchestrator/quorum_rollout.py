@@ -4,6 +4,7 @@ from core.model import Service, Task, UpdateConfig
 from manager.orchestrator.rollout import Rollout, SlotCheck
 from manager.orchestrator.slot_states import Phase, SlotState, Trait
 from manager.queries import members
+from manager.queries.conditions import MAY_SERVE, condition_of
 from manager.queries.tasks import holds_slot
 from manager.state.store import Slot, Transaction, View
 
@@ -18,7 +19,7 @@ class QuorumRollout(Rollout):
     def next_slot(self, tx: Transaction, service: Service, config: UpdateConfig) -> Slot | None:
         tasks = self._outdated_tasks(tx, service)
         recovering = self.slots.having(Trait.RECOVERING)
-        failing = [task for task in tasks if not members.may_work(tx, task)]
+        failing = [task for task in tasks if condition_of(tx, task) not in MAY_SERVE]
         candidates = [task for task in failing if task.slot not in recovering]
         if self.capacity(config) > 0:
             candidates += [task for task in (*failing, *tasks) if not members.why_needed(tx, task)]
@@ -32,9 +33,9 @@ class QuorumRollout(Rollout):
 
     def _with_outdated_task(self, check: SlotCheck) -> SlotState:
         state = super()._with_outdated_task(check)
-        unhealthy = next(filter(members.is_unhealthy, check.live), None)
+        unhealthy = next(filter(members.fails_health_check, check.live), None)
         if state.phase is Phase.DIRTY and unhealthy is not None:
-            deadline = unhealthy.meta.updated_at + members.RECOVERY_TIME
+            deadline = members.end_of_recovery(unhealthy)
             if check.now < deadline:
                 state.traits.add(Trait.RECOVERING)
                 state.check_at = deadline

@@ -4,12 +4,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.model import Cluster, Node, Service, Task, TaskState
+from core.settings.stops import StopReason
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.update_status import is_unfinished
 from manager.queries.releases import failed_task_id
-from manager.queries.tasks import in_order, is_dead, is_wanted, want
+from manager.queries.tasks import in_order, is_dead, is_wanted
 from manager.state.store import Event, EventKind, Transaction, slot_of
 from manager.state.worklist import Worklist
+from manager.stops.gate import stop
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -69,7 +71,7 @@ class Reaper:
             task = replace(task, status=status)
             tx.update(task)
         if tx.service(task.service_id) is None:
-            want(tx, task, TaskState.REMOVE)
+            stop(tx, task, StopReason.SERVICE_REMOVED, removes=True)
         task = tx.task(task_id)
         assert task is not None
         if task.desired_state is TaskState.REMOVE:

@@ -12,17 +12,21 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.ids import IdSource
 from core.model import Node, Rebalance, Service, Task, TaskState, UpdateOrder
+from core.settings.stops import StopReason
 from core.units import format_duration
 from manager.orchestrator.layout import Layout, Loads
 from manager.orchestrator.update_status import is_unfinished
 from manager.queries.bindings import group_bindings
+from manager.queries.conditions import group_serves
 from manager.queries.data import unbound_data
 from manager.queries.nodes import node_changed
 from manager.queries.pressure import shortages_of
-from manager.queries.sidecars import main_task_of, members_of, sidecars_run, tasks_beside
-from manager.queries.tasks import ended_by_itself, holds_slot, in_order, new_task, want
-from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
+from manager.queries.sidecars import main_task_of, members_of, tasks_beside
+from manager.queries.tasks import ended_by_itself, holds_slot, in_order, is_unplaceable, new_task
+from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Timers, Worklist
+from manager.stops.gate import stop, why_must_stay
+from manager.stops.guards import Awaited
 
 PROGRESS_LIMIT = 600 * SECOND
 """Time without progress after which a rebalance ends with an error."""
@@ -54,10 +58,10 @@ class _Run:
             self.moves[slot] = (live[0], live[-1])
             self.layout.put(slot, live[-1].node_id, former=live[0].node_id)
         else:
-            runs = _has_reached(tx, live[0], TaskState.RUNNING)
+            runs = group_serves(tx, live[0])
             # A task without claims may have bound volumes too. The scheduler would send its new task to their home.
             is_bound = self._has_unbound_data or bool(live[0].volumes or group_bindings(tx, service, slot))
-            self.layout.put(slot, live[0].node_id, movable=runs and not is_bound)
+            self.layout.put(slot, live[0].node_id, movable=runs and not is_bound and _may_move(tx, live[0]))
             if not runs and not is_bound:
                 self.unsettled.add(slot)
 
@@ -126,7 +130,7 @@ class Rebalancer:
         while run.touched:
             run.update_slot(tx, service, run.touched.pop())
         error = _abort_reason(service, now)
-        moved = self._finish_moves(tx, service, run, stop=bool(error))
+        moved = self._finish_moves(tx, service, run, cancels=bool(error))
         rebalance = replace(service.rebalance, moved=service.rebalance.moved + moved)
         if moved:
             rebalance = replace(rebalance, progress_at=now)
@@ -143,21 +147,18 @@ class Rebalancer:
         else:
             self._timers.set(service_id, rebalance.progress_at + PROGRESS_LIMIT)
 
-    def _finish_moves(self, tx: Transaction, service: Service, run: _Run, stop: bool) -> int:
-        """Finish or cancel moves, and return the number of finished moves. `stop` cancels all moves."""
-        assert service.rebalance is not None
+    def _finish_moves(self, tx: Transaction, service: Service, run: _Run, cancels: bool) -> int:
+        """Finish or cancel moves, and return the number of finished moves. `cancels` applies to all moves."""
         moved = 0
         for slot, (old, new) in list(run.moves.items()):
             if is_unfinished(service) and new.spec_version == service.spec_version:
                 continue  # An update, not the rebalance, has created the new task.
-            refused = new.status.state < TaskState.ASSIGNED and bool(new.status.err)
-            refused = refused or any(map(ended_by_itself, tasks_beside(tx, new)))
+            refused = is_unplaceable(new) or any(map(ended_by_itself, tasks_beside(tx, new)))
             if refused:
                 self._excluded[service.id].add(new.node_id)
-            if stop or refused or not run.layout.is_better(new.slot):
-                want(tx, new, TaskState.SHUTDOWN)
-            elif _has_reached(tx, new, _required_state(service.rebalance)):
-                want(tx, old, TaskState.SHUTDOWN)
+            if cancels or refused or not run.layout.is_better(new.slot):
+                stop(tx, new, StopReason.NOT_NEEDED)
+            elif stop(tx, old, StopReason.REBALANCE) is None:
                 moved += 1
             run.update_slot(tx, service, slot)
         return moved
@@ -196,11 +197,7 @@ def _abort_reason(service: Service, now: int) -> str:
     return ""
 
 
-def _has_reached(tx: Transaction, task: Task, state: TaskState) -> bool:
-    """A task counts as running only while its sidecars run."""
-    return task.status.state >= state and (state is not TaskState.RUNNING or sidecars_run(tx, task))
-
-
-def _required_state(rebalance: Rebalance) -> TaskState:
-    """Return the state that the new task must reach before the old task is stopped."""
-    return TaskState.RUNNING if rebalance.order is UpdateOrder.START_FIRST else TaskState.READY
+def _may_move(view: View, task: Task) -> bool:
+    """Return whether the task's stop would wait only for its successor."""
+    wait = why_must_stay(view, task, StopReason.REBALANCE)
+    return wait is None or wait.awaited is Awaited.SUCCESSOR

@@ -8,27 +8,30 @@ from itertools import chain, count, islice
 
 from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
+from core.settings.stops import StopReason
 from manager.orchestrator.moves import move_if_needed
-from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
+from manager.orchestrator.ordered import advance, in_turn, waits_for_slot
 from manager.orchestrator.restart import is_filled, restart
 from manager.queries.bindings import can_bind, has_slot_volumes, own_slots
 from manager.queries.clients import is_switching
+from manager.queries.conditions import Condition, condition_of
 from manager.queries.nodes import must_leave, node_changed
 from manager.queries.sidecars import is_sidecar, members_of
 from manager.queries.tasks import (
-    holds_slot,
     is_dead,
     is_live,
     is_wanted,
     new_task,
     replicas_of,
     spec_changed,
-    want,
     was_autoscaled,
     without_trial,
 )
+from manager.queries.update_order import is_ordered
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Timers, Worklist
+from manager.stops.gate import stop
+from manager.stops.postponed import Postponed
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -60,6 +63,7 @@ class ReplicatedOrchestrator:
         self._plans: dict[str, _Plan] = {}
         self._ordered: set[str] = set()
         """The ids of ordered services."""
+        self._postponed: Postponed[str] = Postponed()
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._services.extend(service.id for service in tx.services())
@@ -75,6 +79,7 @@ class ReplicatedOrchestrator:
         for event in events if self._ordered else ():
             self._observe_order(tx, event)
         self._tasks.extend(self._timers.take_due(now))
+        self._tasks.extend(self._postponed.take_due(tx, events))
         begin, checks = tx.mark, 0
         while self._tasks or self._services or self._plans:
             if tx.is_full or tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
@@ -124,8 +129,8 @@ class ReplicatedOrchestrator:
                 self._timers.set(task.id, time)
         elif waits_for_slot(task):
             advance(tx, service, task, self._ids, now)
-        elif task.node_id:
-            move_if_needed(tx, task, self._ids, now)
+        elif task.node_id and move_if_needed(tx, task, self._ids, now):
+            self._postponed.add(task, task.id)
 
     def _make_plan(self, tx: Transaction, service_id: str, now: int) -> int:
         """Plan which slots to create or remove. Return the number of existing slots."""
@@ -145,7 +150,7 @@ class ReplicatedOrchestrator:
         if is_ordered(service.spec) or any(has_slot_volumes(tx, member) for member in members_of(tx, service)):
             self._plans[service_id] = _keep_lowest(replicas, filled, slots)
         elif len(filled) > replicas:
-            surplus = islice(_removal_order(tx, service, filled, slots), len(filled) - replicas)
+            surplus = islice(removal_order(tx, service, filled, slots), len(filled) - replicas)
             self._plans[service_id] = _Plan(surplus=deque(surplus))
         elif len(filled) < replicas:
             free = (slot for slot in count(1) if slot not in filled)
@@ -171,7 +176,7 @@ class ReplicatedOrchestrator:
                 if is_switching(service):  # the switch chooses which of its new tasks stay
                     tasks = _old(tasks)
                 for task in tasks:
-                    want(tx, task, TaskState.REMOVE)
+                    stop(tx, task, StopReason.SCALED_DOWN, removes=True)
             else:
                 break
         if service is None or not (plan.missing or plan.surplus):
@@ -194,14 +199,26 @@ def _keep_lowest(replicas: int, filled: set[int], slots: dict[int, Sequence[Task
     return _Plan(missing=deque(sorted(kept - filled)), surplus=deque(sorted(used - kept, reverse=True)))
 
 
-def _removal_order(view: View, service: Service, filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:
+def removal_order(view: View, service: Service, filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:
     """Yield slots in the order in which scaling down removes them.
 
-    A slot that keeps the volume of the former single replica comes last.
+    Slots whose tasks have failed come first. A slot that keeps the volume of the former single replica comes last.
     """
     members = (member for member in members_of(view, service) if can_bind(view, member))
     kept = {slot for member in members for slot in own_slots(view, member)} & filled
-    return chain(_scale_down_order(filled - kept, slots), sorted(kept, reverse=True))
+    failed = {slot for slot in filled - kept if _has_failed(view, slots[slot])}
+    others = _scale_down_order(filled - kept - failed, slots)
+    return chain(_scale_down_order(failed, slots), others, sorted(kept, reverse=True))
+
+
+def _has_failed(view: View, tasks: Sequence[Task]) -> bool:
+    """Return whether no task of a slot serves, or starts for the first time on a node."""
+    for task in tasks:
+        condition = condition_of(view, task)
+        is_first_start = condition is Condition.STARTING and bool(task.node_id) and task.failures is None
+        if is_first_start or condition is Condition.SERVING:
+            return False
+    return True
 
 
 def _scale_down_order(filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:
@@ -212,7 +229,7 @@ def _scale_down_order(filled: set[int], slots: dict[int, Sequence[Task]]) -> Ite
     """
     by_node: dict[str, list[tuple[bool, int]]] = {}
     for slot in filled:
-        task = next(filter(holds_slot, slots[slot]), None)
+        task = next(filter(is_live, slots[slot]), None)
         runs = task is not None and task.status.state is TaskState.RUNNING
         by_node.setdefault(task.node_id if task is not None else "", []).append((runs, -slot))
     for copies in by_node.values():

@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.ids import IdSource
 from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task, TaskState
 from core.settings.defaults import RESTART_DELAY, grace_period
+from core.settings.stops import StopReason
 from manager.orchestrator.retries import backoff_end, is_excused
 from manager.queries.nodes import is_lost
 from manager.queries.tasks import (
@@ -24,10 +25,11 @@ from manager.queries.tasks import (
     newest,
     service_for,
     successor,
-    want,
 )
 from manager.queries.waits import is_migration, may_still_run, runs_to_its_end
 from manager.state.store import PENDING, Transaction, View
+from manager.stops.gate import stop
+from manager.stops.guards import Wait
 
 STOP_MARGIN = 10 * SECOND
 """If an earlier task in the slot does not stop, the new task starts this long (ns) after the end of the earlier task's
@@ -90,22 +92,27 @@ def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: i
         return time
     if is_excused(tx, service, task):
         task = tx.change(task, is_excused=True)
-    replace_task(tx, service, task, ids, now)
+    replace_task(tx, service, task, StopReason.ENDED, ids, now)
     return None
 
 
-def replace_task(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> None:
+def replace_task(
+    tx: Transaction, service: Service, task: Task, reason: StopReason, ids: IdSource, now: int
+) -> Wait | None:
     """Stop `task`, and replace it if the policy allows and the slot has no other live task.
 
     The policy does not apply to a task with an outdated spec. A migration whose end is unknown is not repeated.
+    If the task has to stay, change nothing, and return what its stop waits for.
     """
+    if wait := stop(tx, task, reason, now):
+        return wait
     if _is_unfinished_migration(tx, service, task) and (stored := tx.service(service.id)) is not None:
         service = tx.change(stored, halted=True)
     service = service_for(service, task)
     allowed = not service.halted and (is_dirty(tx, task, service) or may_replace(tx, service, task, now))
-    want(tx, task, TaskState.SHUTDOWN)
     if allowed and not any(map(holds_slot, neighbours(tx, task))):
         tx.create(successor(service, task, ids, now))
+    return None
 
 
 def _is_unfinished_migration(view: View, service: Service, task: Task) -> bool:

@@ -21,6 +21,7 @@ from core.model import (
     UpdateOrder,
     UpdateState,
 )
+from core.settings.stops import StopReason
 from core.units import format_duration
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace
@@ -30,23 +31,28 @@ from manager.orchestrator.update_details import early_end, task_problem
 from manager.orchestrator.update_status import state_of
 from manager.queries import members
 from manager.queries.bindings import absent_volume, bindings_of
+from manager.queries.conditions import group_serves
 from manager.queries.nodes import is_usable, must_leave
-from manager.queries.sidecars import sidecars_run, tasks_beside
+from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import (
+    awaits_stop_of,
     ended_by_itself,
     holds_slot,
     in_order,
     is_dirty,
     is_live,
+    is_unplaceable,
     is_wanted,
     newest,
     run_time,
-    want,
+    suits_group,
     was_placed,
 )
 from manager.queries.waits import is_awaited_to_complete, may_still_run
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import Slot, Transaction, View
+from manager.stops.gate import stop
+from manager.stops.guards import Awaited
 
 DEFAULT_MONITOR = 5 * SECOND
 GROUP_DELAY = 3 * SECOND
@@ -116,7 +122,9 @@ class Rollout:
     def waiting_reason(self, view: View, service: Service) -> str:
         """Return a task's id and why it waits; empty if none does."""
         task = self.slots.first_waiting_task(Trait.WAITING)
-        return f"{task.id} waits: {task.status.err}" if task is not None else ""
+        if task is not None:
+            return f"{task.id} waits: {task.status.err}"
+        return next((state.wait for state in self.slots.having(Trait.OVERLAPPING).values()), "")
 
     def capacity(self, config: UpdateConfig) -> int:
         """Return how many more slots may be updated now."""
@@ -220,21 +228,26 @@ class Rollout:
         if not current:
             self._included.add(check.slot)
             return self._with_outdated_task(check)
-        has_rival = len(check.live) > 1
-        running = next((task for task in current if _is_up(check.tx, task, has_rival)), None)
-        _stop_all_but(check.tx, current, [running or current[0]])
+        is_ready = group_serves if len(check.live) > 1 else _has_started
+        running = next((task for task in current if is_ready(check.tx, task)), None)
+        kept = running or current[0]
+        for task in current:
+            if task is not kept:
+                stop(check.tx, task, StopReason.NOT_NEEDED)
         if running is None:
-            return self._while_starting(check, current, was_replaced)
-        _stop_all_but(check.tx, check.live, current)
+            return _with_stop_first(check, kept, self._while_starting(check, current, was_replaced))
+        for task in check.live:
+            if task is not kept:
+                stop(check.tx, task, StopReason.UPDATE if _is_older(task, kept) else StopReason.UNDONE, check.now)
         if was_replaced and check.slot not in self._updated:
             return self._while_running(check, running)
         return SlotState()
 
     def _with_outdated_task(self, check: SlotCheck) -> SlotState:
-        is_up = all(_is_up(check.tx, task, has_rival=False) for task in check.live)
+        is_up = all(_has_started(check.tx, task) for task in check.live)
         if check.has_node_that(_is_disconnected):
             return SlotState(Phase.DISCONNECTED if is_up else Phase.STARTING)
-        if check.has_node_that(_is_unusable):
+        if check.has_node_that(lambda node: not _accepts(check, node)):
             return SlotState()
         retry_at = _retry_time(check)
         if check.now < retry_at:
@@ -266,7 +279,7 @@ class Rollout:
 
         The old task may use resources that the new task needs. So PLACEMENT_LIMIT begins when the old task has ended.
         """
-        task = next(filter(_is_unplaced, check.live), None)
+        task = next(filter(is_unplaceable, check.live), None)
         if task is None:
             return state
         state.waiting_task = task
@@ -361,16 +374,30 @@ def _current_tasks(check: SlotCheck) -> list[Task]:
     """
     current = [task for task in check.live if not is_dirty(check.tx, task, check.service)]
     must_stop_old_task = len(current) < len(check.live) and check.config.order is UpdateOrder.STOP_FIRST
-    if must_stop_old_task and all(task.status.state < TaskState.RUNNING for task in current):
+    if must_stop_old_task and all(task.status.state < TaskState.RUNNING and not task.replaces for task in current):
         return []
     return current
 
 
-def _stop_all_but(tx: Transaction, tasks: Iterable[Task], kept: Iterable[Task]) -> None:
-    kept_ids = {task.id for task in kept}
-    for task in tasks:
-        if task.id not in kept_ids:
-            want(tx, task, TaskState.SHUTDOWN)
+def _with_stop_first(check: SlotCheck, new: Task, state: SlotState) -> SlotState:
+    """Stop the old tasks for which the `new` one waits. Return `state`, with what such a stop waits for."""
+    for old in check.live if new.replaces else ():
+        if not awaits_stop_of(new, old):
+            continue
+        wait = stop(check.tx, old, StopReason.UPDATE, check.now)
+        if wait is None:
+            continue
+        if state.phase is Phase.IDLE:  # the update must not end before this stop
+            state.phase = Phase.STARTING
+        state.wait = f"{old.id} waits: {wait.text}"
+        state.check_at = state.check_at or wait.check_at
+        if wait.awaited is not Awaited.SUCCESSOR:
+            state.traits.add(Trait.HELD)
+    return state
+
+
+def _is_older(task: Task, other: Task) -> bool:
+    return task.spec_version <= other.spec_version
 
 
 def _failed_task(check: SlotCheck, version: int) -> Task | None:
@@ -410,19 +437,10 @@ def _unplaceable_since(check: SlotCheck, task: Task, ended: Iterable[Task]) -> i
     return max(times)
 
 
-def _is_up(tx: Transaction, task: Task, has_rival: bool) -> bool:
-    """Return whether the task and its sidecars run.
-
-    Unless the slot has another live task, ignore sidecars that are not restarted. The update would wait for ever.
-    """
-    if task.status.state is not TaskState.RUNNING:
-        return False
-    sidecars = tasks_beside(tx, task)
-    if not sidecars:
-        return True
-    if has_rival:
-        return sidecars_run(tx, task)
-    return all(other.status.state is TaskState.RUNNING for other in sidecars if is_wanted(other))
+def _has_started(view: View, task: Task) -> bool:
+    """Return whether the task and its sidecars have reached RUNNING. Sidecars that are not restarted never would."""
+    group = (task, *filter(is_wanted, tasks_beside(view, task)))
+    return all(member.status.state is TaskState.RUNNING for member in group)
 
 
 def _is_adopted(tx: Transaction, service: Service, task: Task, sidecar: Task) -> bool:
@@ -465,12 +483,13 @@ def _is_disconnected(node: Node | None) -> bool:
     return node is not None and node.status.state is NodeState.UNKNOWN and node.spec.availability is Availability.ACTIVE
 
 
+def _accepts(check: SlotCheck, node: Node | None) -> bool:
+    """Return whether the node gets a new task of a global service. If not, the orchestrator stops the old one."""
+    return node is not None and is_usable(node) and suits_group(check.tx, node, check.service)
+
+
 def _is_unusable(node: Node | None) -> bool:
     return not is_usable(node)
-
-
-def _is_unplaced(task: Task) -> bool:
-    return task.status.state < TaskState.ASSIGNED and bool(task.status.err)
 
 
 def _monitor(config: UpdateConfig) -> int:

@@ -35,7 +35,9 @@ class Trait(StrEnum):
     RECOVERING = auto()
     """The task of a dirty slot is a member whose health check has only just begun to fail."""
     OVERLAPPING = auto()
-    """The slot keeps its old task until the new task runs."""
+    """The slot keeps its old task until the new task runs or is prepared."""
+    HELD = auto()
+    """The old task's stop waits for other slots."""
     RETRIED = auto()
     """The old task of a starting slot had ended, and would have been replaced even without an update."""
     WAITING = auto()
@@ -52,6 +54,8 @@ class SlotState:
     traits: set[Trait] = field(default_factory=set)
     waiting_task: Task | None = None
     """The new task, if no node can take it."""
+    wait: str = ""
+    """The id of the old task that stops first, and what this waits for."""
     check_at: int | None = None
     """The time (ns) at which the state changes without an event."""
 

@@ -12,17 +12,8 @@ from core.model import (
     TaskState,
 )
 from core.settings.service import settings_of
-from manager.queries.sidecars import may_serve
-from manager.queries.tasks import (
-    ended_by_itself,
-    is_dirty,
-    is_live,
-    is_running,
-    is_wanted,
-    iteration_of,
-    newest,
-    replicas_of,
-)
+from manager.queries.conditions import RUNS, Condition, condition_of
+from manager.queries.tasks import ended_by_itself, is_dirty, is_live, is_wanted, iteration_of, newest, replicas_of
 from manager.state.store import View
 
 _GOALS = {
@@ -74,7 +65,7 @@ def _runs(view: View, task: Task, may_be_unhealthy: bool) -> bool:
 
     If `may_be_unhealthy` is true, also accept a completed task, and a task that is not healthy yet.
     """
-    if is_live(task) and is_running(view, task) and (may_be_unhealthy or may_serve(view, task)):
+    if condition_of(view, task) in (RUNS if may_be_unhealthy else (Condition.SERVING,)):
         return True
     if not may_be_unhealthy:
         return False

@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
-from core.model import Node, NodeState, Task, TaskState
+from core.model import Node, NodeState, Service, Task, TaskState
 from manager.orchestrator.restart import start_time
 from manager.queries.sidecars import main_task_of, tasks_beside
-from manager.queries.tasks import holds_slot, is_live, neighbours, target_state_of
+from manager.queries.tasks import awaits_stop_of, holds_slot, is_live, neighbours, target_state_of
 from manager.queries.waits import may_still_run
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
@@ -62,15 +62,20 @@ class Starter:
         time = start_time(tx, service, task, now)
         if time <= now:
             self._timers.clear(task_id)
-            tx.change(task, desired_state=target_state_of(service))
+            start_task(tx, service, task)
         else:
             self._timers.set(task_id, time)
+
+
+def start_task(tx: Transaction, service: Service, task: Task) -> None:
+    """Let a task start whose desired state is READY."""
+    tx.change(tx.task(task.id) or task, desired_state=target_state_of(service), replaces="")
 
 
 def _has_predecessor(tx: Transaction, task: Task) -> bool:
     """Return whether another task of the slot should still run, or may still write to a bound volume."""
     for other in neighbours(tx, task):
-        if holds_slot(other) and other.desired_state > TaskState.READY:
+        if is_live(other) and awaits_stop_of(task, other):
             return True
         if not is_live(other) and _may_write(tx, other):
             return True

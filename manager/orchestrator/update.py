@@ -18,7 +18,7 @@ from core.model import (
     UpdateState,
     Volume,
 )
-from manager.orchestrator.ordered import is_ordered
+from core.settings.stops import StopReason
 from manager.orchestrator.quorum_rollout import QuorumRollout
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.rollout import OrderedRollout, Rollout, has_succeeded_after_pause
@@ -44,16 +44,18 @@ from manager.queries.tasks import (
     changes_readiness_check,
     holds_slot,
     in_order,
+    is_dead,
     is_dirty,
     is_live,
     replicas_of,
     spec_changed,
     successor,
-    want,
     was_rejected,
 )
+from manager.queries.update_order import is_ordered, is_safe
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.state.worklist import Worklist
+from manager.stops.gate import stop
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -112,13 +114,15 @@ class UpdateSupervisor:
                     self._services.add(former.id)
         elif isinstance(item, Node) and node_changed(event):
             self._check_node(tx, item, now)
-            self._check_members()
+            self._check_waiting()
         elif isinstance(item, Volume):
-            self._check_members()
+            self._check_waiting()
 
-    def _check_members(self) -> None:
-        """Continue the rollouts that may have waited for a member's node, move or backup."""
-        self._changed.extend(key for key, rollout in self._rollouts.items() if isinstance(rollout, QuorumRollout))
+    def _check_waiting(self) -> None:
+        """Continue the rollouts that may have waited for the node, move or backup of another slot."""
+        for service_id, rollout in self._rollouts.items():
+            if isinstance(rollout, QuorumRollout) or rollout.slots.count(Trait.HELD):
+                self._changed.add(service_id)
 
     def _keeps_tasks(self, old: StoreObject | None, service: Service) -> bool:
         """Return whether the change from `old` to `service` keeps all tasks up to date, for example if only the number
@@ -135,13 +139,13 @@ class UpdateSupervisor:
         return (old.spec.task, old.spec.endpoint) == (service.spec.task, service.spec.endpoint)
 
     def _check_node(self, tx: Transaction, node: Node, now: int) -> None:
-        """Check the tasks of global services, and those with volumes, on a changed node.
+        """Check the tasks on a changed node.
 
-        Updates skip the tasks on a node that accepts no new tasks. When the node accepts tasks again, its outdated
+        Updates skip global tasks on a node that accepts no new tasks. When the node accepts tasks again, its outdated
         tasks must be replaced.
         """
         for task in list(tx.tasks_of_node(node.id)):
-            if task.volumes:
+            if task.slot:
                 self._update_slot(tx, task.service_id, task.slot, now)
             if task.slot or not is_live(task):
                 continue
@@ -199,6 +203,8 @@ class UpdateSupervisor:
         if rollout is None or service is None or service.trial is not None:
             return
         state, config = state_of(service), config_of(tx, service)
+        for slot in list(rollout.slots.having(Trait.HELD)):
+            rollout.update(tx, service, slot, config, now)
         rolling = state in ROLLING
         failed = rollout.failure(config) if rolling and config.failure_action is not FailureAction.CONTINUE else None
         overlaps = rollout.slots.count(Trait.OVERLAPPING) > 0
@@ -236,18 +242,30 @@ class UpdateSupervisor:
     def _replace(
         self, tx: Transaction, service: Service, tasks: Sequence[Task], config: UpdateConfig, now: int
     ) -> None:
+        """Give the slot a new task, and stop all old ones that need not wait for it."""
         old = in_order(filter(holds_slot, tasks))
-        # With start-first, one old task is kept until the new task runs. An old task with desired state READY has
-        # not been started, so it is not kept. Neither is one that waits for the service's dependencies.
-        kept = next((task for task in old if task.status.state is TaskState.RUNNING), old[0])
-        start_first = config.order is UpdateOrder.START_FIRST
-        for task in old:
-            if task is not kept or not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
-                want(tx, task, TaskState.SHUTDOWN)
+        kept = _most_advanced(old)
         last = in_order(tasks)[-1]
         is_retry = last.spec_version == service.spec_version and (last.is_excused or was_rejected(last))
         new = successor(service, last if is_retry else kept, self._ids, now)  # a retry continues the count of failures
-        tx.create(replace(new, desired_state=TaskState.RUNNING) if start_first else new)
+        start_first = config.order is UpdateOrder.START_FIRST
+        if start_first:
+            new = replace(new, desired_state=TaskState.RUNNING, replaces="")
+        elif is_safe(tx, service):
+            new = replace(new, replaces=_most_advanced(in_order(task for task in tasks if not is_dead(task))).id)
+        for task in old:
+            # A task with the desired state READY has not been started. Neither has one that waits for dependencies.
+            if task is not kept:
+                stop(tx, task, StopReason.UNDONE)
+            elif not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
+                stop(tx, task, StopReason.UPDATE, now)
+        tx.create(new)
+
+
+def _most_advanced(tasks: Sequence[Task]) -> Task:
+    """Return the first task that runs, preferably a live one, or else the first task."""
+    running = [task for task in tasks if task.status.state is TaskState.RUNNING]
+    return next(filter(is_live, running), (running or tasks)[0])
 
 
 def _kind_of_rollout(service: Service) -> type[Rollout]:

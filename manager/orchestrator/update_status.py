@@ -14,14 +14,14 @@ from core.model import (
     UpdateStatus,
 )
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
-from core.settings.service import settings_of, with_kept_replicas
+from core.settings.service import with_kept_replicas
 from manager.orchestrator.update_details import ROLLED_BACK, details_of, failure_of, with_message, with_note
-from manager.queries.bindings import exclusive_volumes
-from manager.queries.clients import is_switching, listens
+from manager.queries.clients import is_switching
 from manager.queries.route_owners import route_conflict
-from manager.queries.sidecars import changes_group, is_sidecar, members_of, sidecars_of
+from manager.queries.sidecars import changes_group, is_sidecar, sidecars_of
 from manager.queries.tasks import is_dirty, is_wanted
 from manager.queries.team_rules import broken_rules
+from manager.queries.update_order import asks_to_start_first, is_exclusive, planned_order
 from manager.state.store import Transaction, View
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
@@ -58,32 +58,15 @@ def is_under_way(view: View, service: Service) -> bool:
 
 
 def config_of(view: View, service: Service) -> UpdateConfig:
-    """Return the settings of the update or rollback.
-
-    With a volume for one writer or with a fixed address, the order is always stop-first. An update of a service
-    with canary settings, which has neither, is always start-first. So is a release of a service that listens and has
-    the label for a switch.
-    """
-    config = (service.spec.rollback if state_of(service) in _ROLLBACK else service.spec.update) or UpdateConfig()
-    if state_of(service) not in _ROLLBACK and settings_of(service.spec).canary is not None:
-        config = replace(config, order=UpdateOrder.START_FIRST)
-    if config.order is UpdateOrder.STOP_FIRST and _releases_with_overlap(view, service):
-        config = replace(config, order=UpdateOrder.START_FIRST)
-    if config.order is UpdateOrder.START_FIRST and (
-        any(exclusive_volumes(view, member) for member in members_of(view, service))
-        or any(network.address for network in service.spec.task.networks)
-    ):
-        return replace(config, order=UpdateOrder.STOP_FIRST)
-    return config
-
-
-def starts_first(view: View, service: Service) -> bool:
-    """Return whether an update starts the service's new tasks beside the old ones."""
-    return config_of(view, replace(service, update_status=None)).order is UpdateOrder.START_FIRST
-
-
-def _releases_with_overlap(view: View, service: Service) -> bool:
-    return service.release is not None and settings_of(service.spec).updates.switch and listens(view, service)
+    """Return the settings of the update or rollback, with the order that applies."""
+    is_rollback = state_of(service) in _ROLLBACK
+    config = (service.spec.rollback if is_rollback else service.spec.update) or UpdateConfig()
+    order = planned_order(view, service)
+    if order is None:
+        order = UpdateOrder.START_FIRST if asks_to_start_first(view, service, is_rollback) else UpdateOrder.STOP_FIRST
+    if order is UpdateOrder.START_FIRST and is_exclusive(view, service):
+        order = UpdateOrder.STOP_FIRST
+    return config if order is config.order else replace(config, order=order)
 
 
 def begin(tx: Transaction, service: Service, now: int) -> Service:

@@ -91,7 +91,7 @@ def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Bindi
     policy, shares = policy_of(view, labels), settings_of(labels).sharing is Sharing.ALL
     # The release policy `safe` chooses start-first for readers, which must still find the data.
     overlaps = shares or (mounted.is_read_only and ready.LABEL in service.spec.labels)
-    if policy is Policy.ANY or (policy is Policy.PREFER and starts_first(view, service) and not overlaps):
+    if policy is Policy.ANY or (policy is Policy.PREFER and has_order_start_first(view, service) and not overlaps):
         return None
     is_alone = mounted.is_per_slot or _has_one_slot(view, service)
     if not (is_alone or shares) and volume is not None and volume.service_name == service.spec.name:
@@ -105,7 +105,7 @@ def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Bindi
     return Binding(mounted, volume, policy, is_owner, is_shared=shares or not is_owner)
 
 
-def starts_first(view: View, service: Service) -> bool:
+def has_order_start_first(view: View, service: Service) -> bool:
     config = _leader(view, service).spec.update
     return config is not None and config.order is UpdateOrder.START_FIRST
 

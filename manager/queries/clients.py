@@ -3,13 +3,14 @@
 from collections.abc import Sequence
 from itertools import islice
 
-from core.model import Node, NodeState, Release, Service, StoreObject, Task, TaskState
+from core.model import Release, Service, StoreObject, Task, TaskState
 from core.settings.labels import STACK
 from core.settings.releases import State
 from core.settings.service import settings_of
+from manager.queries.conditions import Condition, condition_of
 from manager.queries.releases import newest_release
 from manager.queries.sidecars import may_serve, with_main_tasks
-from manager.queries.tasks import is_live, is_running, is_wanted, neighbours
+from manager.queries.tasks import counts_as_running, is_live, neighbours
 from manager.state.store import Event, EventKind, View
 
 _MAX_READ = 100
@@ -36,24 +37,16 @@ def has_active_version(service: Service | None, task: Task) -> bool:
     return task.is_on_trial == (service is not None and is_switched(service))
 
 
-def is_up(task: Task, node: Node | None) -> bool:
-    """Return whether the task runs, and may be reached. On a node that is down, a service's last tasks may.
-
-    An agent reports an error for a running task that is unhealthy.
-    """
+def is_reachable(view: View, task: Task) -> bool:
+    """Return whether clients can be sent to the task. Silent tasks get them only as the last ones of their service."""
     container = task.status.container
-    if node is None or container is None or not container.address:
+    if container is None or not container.address:
         return False
-    if task.status.state is not TaskState.RUNNING or task.status.err or not is_wanted(task):
-        return False
-    if node.status.state is not NodeState.DOWN:
-        return True
-    return node.status.down_since > 0 and not task.is_bypassed
-
-
-def is_healthy(view: View, task: Task) -> bool:
-    """Return whether the task can serve, and its node is not down."""
-    return is_up(task, view.node(task.node_id)) and is_running(view, task) and may_serve(view, task)
+    condition = condition_of(view, task)
+    if condition is not Condition.SILENT:
+        return condition is Condition.SERVING
+    node = view.node(task.node_id)
+    return node is not None and node.status.down_since > 0 and not task.is_bypassed
 
 
 def may_get_clients(view: View, task: Task) -> bool:
@@ -119,7 +112,7 @@ def listens(view: View, service: Service) -> bool:
     """Return whether a running task of the service has reported an open TCP port. Its node may be down."""
     for task in islice(view.tasks_of_service(service.id), _MAX_READ):
         readiness = task.status.readiness
-        runs = is_running(view, task) or (is_live(task) and task.status.state is TaskState.RUNNING)
+        runs = counts_as_running(view, task) or (is_live(task) and task.status.state is TaskState.RUNNING)
         if readiness is not None and readiness.open_ports and runs:
             return True
     return False

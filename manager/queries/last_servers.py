@@ -9,8 +9,9 @@ from core.model import Availability, Node, Task, TaskState
 from core.settings.service import settings_of
 from manager.queries.bindings import stays_with_data
 from manager.queries.clients import has_active_version
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.nodes import is_silent
-from manager.queries.tasks import is_live, is_running
+from manager.queries.tasks import is_live
 from manager.state.store import View
 
 
@@ -65,4 +66,4 @@ def _may_listen(task: Task) -> bool:
 
 def _runs_elsewhere(view: View, server: Task, node_ids: Collection[str]) -> bool:
     others = (task for task in view.tasks_of_service(server.service_id) if task.node_id not in node_ids)
-    return any(task.is_on_trial == server.is_canary and is_live(task) and is_running(view, task) for task in others)
+    return any(task.is_on_trial == server.is_on_trial and condition_of(view, task) in RUNS for task in others)

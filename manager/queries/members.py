@@ -11,8 +11,9 @@ from core.model import Availability, NodeState, Service, Task, TaskState, Volume
 from core.settings import volumes
 from core.settings.service import settings_of
 from manager.queries.bindings import claimants, group_bindings
+from manager.queries.conditions import serving_tasks
 from manager.queries.sidecars import main_task_of, may_serve
-from manager.queries.tasks import is_live, is_running, label_of, replicas_of, satisfies
+from manager.queries.tasks import is_live, label_of, replicas_of, satisfies
 from manager.state.store import View
 
 RECOVERY_TIME = 90 * SECOND
@@ -24,23 +25,18 @@ def quorum_of(service: Service | None) -> int:
     return settings_of(service.spec).quorum if service is not None else 0
 
 
-def may_work(view: View, task: Task) -> bool:
-    """Return whether the task was healthy at its last report. On a node that is down, it may still work."""
-    return _has_started(view, task) and not task.status.err
-
-
-def is_unhealthy(task: Task) -> bool:
+def fails_health_check(task: Task) -> bool:
     return task.status.state is TaskState.RUNNING and bool(task.status.err)
 
 
-def healthy(view: View, service: Service) -> list[Task]:
-    """Return the tasks that count towards the quorum."""
-    return [task for task in view.tasks_of_service(service.id) if may_work(view, task) and is_running(view, task)]
+def end_of_recovery(task: Task) -> int:
+    """Return the time (ns) until which a member that fails its health check may only be in a failover."""
+    return task.meta.updated_at + RECOVERY_TIME
 
 
 def available(view: View, service: Service) -> list[Task]:
     """Return the healthy members that nothing is about to interrupt."""
-    return [task for task in healthy(view, service) if _stays(view, service, task)]
+    return [task for task in serving_tasks(view, service) if _stays(view, service, task)]
 
 
 def why_needed(view: View, task: Task) -> str:

@@ -242,3 +242,17 @@ def target_of(release: Release, member: ReleasedService, service: Service | None
     if spec is None or service is None or expected in (None, count_of(service.spec)):
         return spec
     return replace(spec, replicas=service.spec.replicas)
+
+
+def safe_release_of(view: View, service: Service) -> Release | None:
+    """Return the newest release of the service's stack, if its policy is `safe` and a release has set the spec."""
+    if service.release is None:
+        return None
+    release = newest_release(view, service.spec.labels.get(STACK, ""))
+    return release if release is not None and release.watch is not None else None
+
+
+def is_being_released(view: View, service: Service) -> bool:
+    """Return whether the service's stack has an active release of the policy `safe`."""
+    release = safe_release_of(view, service)
+    return release is not None and release.state in ACTIVE

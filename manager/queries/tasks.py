@@ -28,7 +28,7 @@ from manager.queries.nodes import is_usable, name_of_node
 from manager.queries.paths import admits_all, uses_of
 from manager.queries.sidecars import members_of, shares_of, sidecars_of, tasks_beside
 from manager.queries.teams import is_open_to
-from manager.state.store import Event, EventKind, Transaction, View, slot_of
+from manager.state.store import Event, EventKind, View, slot_of
 
 _LATER = 2**63
 """Stands for the creation time of a task that is not stored yet."""
@@ -58,8 +58,8 @@ def holds_slot(task: Task) -> bool:
     return is_live(task) and not task.is_leaving
 
 
-def is_running(view: View, task: Task) -> bool:
-    """Return whether the task runs. A task on a node that is down keeps its last state, but does not count."""
+def counts_as_running(view: View, task: Task) -> bool:
+    """Return whether the task counts as running for Docker: even while it stops, but not if its node is down."""
     if task.status.state is not TaskState.RUNNING:
         return False
     node = view.node(task.node_id)
@@ -103,6 +103,18 @@ def was_rejected(task: Task) -> bool:
 
 def was_placed(task: Task) -> bool:
     return task.status.state >= TaskState.ASSIGNED and task.status.message != NEVER_PLACED
+
+
+def is_unplaceable(task: Task) -> bool:
+    """Return whether the scheduler or the allocator has found no node or address for the task."""
+    return task.status.state < TaskState.ASSIGNED and bool(task.status.err)
+
+
+def awaits_stop_of(task: Task, other: Task) -> bool:
+    """Return whether `task` does not start while `other`, a live task of its slot, runs."""
+    if task.desired_state is not TaskState.READY or other.desired_state <= TaskState.READY:
+        return False
+    return not other.is_leaving or task.replaces == other.id
 
 
 def in_order(tasks: Iterable[Task]) -> list[Task]:
@@ -324,6 +336,8 @@ def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
     new = new_task(service_for(service, task), task.slot, "" if task.slot else task.node_id, ids, now, TaskState.READY)
     if task.is_on_trial and service.trial is not None:
         new = replace(new, is_on_trial=True)
+    if task.replaces:  # it has not started, so the task before it may still run
+        new = replace(new, replaces=task.replaces)
     if not ended_by_itself(task) or task.spec != new.spec or task.job_iteration != new.job_iteration:
         return new
     earlier = task.failures
@@ -338,10 +352,3 @@ def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
         excused=earlier.excused + task.is_excused,
     )
     return replace(new, failures=streak)
-
-
-def want(tx: Transaction, task: Task, desired: TaskState) -> None:
-    """Raise the task's desired state to `desired`. Never lower it."""
-    current = tx.task(task.id)
-    if current is not None and current.desired_state < desired:
-        tx.update(replace(current, desired_state=desired))

@@ -24,7 +24,7 @@ def is_migration(view: View, service: Service) -> bool:
         return False
     if service.release is not None and service.release.is_one_shot:
         return True
-    is_always_restarted = _restart_condition(service) is RestartCondition.ANY and not service.spec.mode.is_job
+    is_always_restarted = restart_condition(service) is RestartCondition.ANY and not service.spec.mode.is_job
     return not is_always_restarted and is_awaited_to_complete(view, service)
 
 
@@ -49,7 +49,7 @@ def silence_endured_by(view: View, task: Task) -> Silence:
         return Silence.SHORT
     if is_router(task):  # a new router could not reach the last tasks on the silent node, which does not know it
         return Silence.LONG
-    is_never_replaced = service.spec.mode is ServiceMode.GLOBAL or _restart_condition(service) is RestartCondition.NONE
+    is_never_replaced = service.spec.mode is ServiceMode.GLOBAL or restart_condition(service) is RestartCondition.NONE
     return Silence.LONG if is_never_replaced or runs_to_its_end(view, task) else Silence.SHORT
 
 
@@ -94,6 +94,6 @@ def _main_service_of(view: View, task: Task) -> Service | None:
     return view.service(main_task_of(view, task).service_id)
 
 
-def _restart_condition(service: Service) -> RestartCondition:
+def restart_condition(service: Service) -> RestartCondition:
     policy = service.spec.task.restart
     return RestartCondition.ANY if policy is None else policy.condition

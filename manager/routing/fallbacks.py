@@ -8,7 +8,8 @@ from core.model import Service, Task
 from core.model.router_messages import Fallback
 from core.settings.labels import STACK
 from core.settings.passwords import closed_for_earlier_routers
-from manager.queries.clients import has_active_version, is_healthy, is_switching
+from manager.queries.clients import has_active_version, is_switching
+from manager.queries.conditions import serves
 from manager.queries.releases import active_release
 from manager.routing.claims import RouteClaims
 from manager.routing.servers import ServiceServers
@@ -35,4 +36,4 @@ def as_message(found: ServiceServers | None) -> Fallback | None:
 
 
 def _stands_by(view: View, task: Task, service: Service) -> bool:
-    return is_healthy(view, task) and not has_active_version(service, task)
+    return serves(view, task) and not has_active_version(service, task)

@@ -10,9 +10,10 @@ from core.model.router_messages import RouteError, RouterAck, RouterTraffic
 from core.settings.routes import is_router
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.dispatcher.nodes import DIGEST, MAX_TEXT
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.ingress_network import route_address
 from manager.queries.nodes import is_lost
-from manager.queries.tasks import is_dead, is_running, is_wanted
+from manager.queries.tasks import counts_as_running, is_dead, is_wanted
 from manager.routing.router_state import NodeRouter, RouterTable
 from manager.state.store import Commit, EventKind
 from proto import dispatcher_pb2 as pb
@@ -41,7 +42,7 @@ class RouterFeed(Feed):
         """For each former server: the version that removed it, and the routers' nodes that may still use it."""
         if self._since:
             # An earlier leader may have removed these tasks from the state a moment ago.
-            stopping = (task for task in store.tasks() if not is_wanted(task) and is_running(store, task))
+            stopping = (task for task in store.tasks() if not is_wanted(task) and counts_as_running(store, task))
             self._drain(task.id for task in stopping if not is_router(task) and route_address(store, task))
 
     def observe(self, commit: Commit) -> None:
@@ -116,7 +117,7 @@ class RouterFeed(Feed):
 
     def _serves(self, node_id: str) -> bool:
         tasks = filter(None, map(self._store.task, self._table.routers[node_id]))
-        return any(is_wanted(task) and is_running(self._store, task) for task in tasks)
+        return any(condition_of(self._store, task) in RUNS for task in tasks)
 
     def _is_up(self, node_id: str) -> bool:
         """Return true for a silent node too, because its router may still send requests."""

@@ -7,7 +7,7 @@ from core.docker.images import DEFAULT_TAG, HAPROXY_VERSION, reference_of
 from core.model import Image, ImageSpec, Service, UpdateState
 from manager.images.catalog import add_image, tag_image
 from manager.images.holders import copies_of, copying
-from manager.queries.tasks import is_running
+from manager.queries.tasks import counts_as_running
 from manager.routing.settings import change_router, router_of
 from manager.state.store import Transaction, View
 
@@ -48,7 +48,7 @@ def give_up_failed_image(tx: Transaction, service: Service) -> None:
     wanted, status = service.spec.task.container.image, service.update_status
     if status is None or status.state is not UpdateState.PAUSED or wanted != router_of(tx).default_image:
         return
-    serving = {task.spec.container.image for task in tx.tasks_of_service(service.id) if is_running(tx, task)}
+    serving = {task.spec.container.image for task in tx.tasks_of_service(service.id) if counts_as_running(tx, task)}
     earlier = serving.intersection(reference_of(image.spec) for image in tx.find(Image, "name", IMAGE_NAME))
     if earlier and wanted not in serving:
         change_router(tx, default_image=min(earlier))

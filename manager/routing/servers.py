@@ -6,9 +6,8 @@ from core.model import PortConfig, Service, Task
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.settings.service import settings_of
-from manager.queries.clients import has_active_version, is_switching, is_up
+from manager.queries.clients import has_active_version, is_reachable, is_switching
 from manager.queries.ingress_network import route_address
-from manager.queries.sidecars import may_serve
 from manager.queries.tasks import is_dirty
 from manager.state.store import View
 
@@ -50,7 +49,7 @@ def server_of(view: View, task: Task, service: Service, routes: Sequence[Route])
 
 def _gets_requests(view: View, task: Task, service: Service) -> bool:
     """Return whether the routers know the task. In a switch, they know one version; with steps, both."""
-    if not is_up(task, view.node(task.node_id)) or not may_serve(view, task):
+    if not is_reachable(view, task):
         return False
     return has_active_version(service, task) or not is_switching(service)
 

@@ -1,4 +1,4 @@
-"""Tasks with bound volumes, with paths of the nodes or with sidecars.
+"""Tasks with bound volumes, with paths of the nodes, with sidecars, or with a claim to their predecessor's room.
 
 The scheduler places them one at a time, because each may decide a volume's home.
 """

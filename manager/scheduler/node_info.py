@@ -1,7 +1,7 @@
 """A node with the resources that its tasks use."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from core.host_addresses import PortHolders
@@ -30,6 +30,8 @@ class Claim(NamedTuple):
     counts: bool
     """Whether the task counts as load. A task that is being stopped does not."""
     is_on_trial: bool = False
+    replaces: str = ""
+    """See `Task.replaces`."""
 
     @property
     def group(self) -> "Group":
@@ -44,6 +46,8 @@ class NodeInfo:
     """Only the scheduler's index (class `Nodes`) changes this object."""
 
     __slots__ = (
+        "_shared",
+        "_successors",
         "claims",
         "engine_features",
         "generic",
@@ -65,6 +69,10 @@ class NodeInfo:
     def __init__(self, node: Node) -> None:
         self.id = node.id
         self.claims: dict[str, Claim] = {}
+        self._successors: dict[str, str] = {}
+        """Maps the ids of tasks to those of the tasks that await their stop."""
+        self._shared = (0, 0)
+        """The CPU time and the memory that such pairs reserve twice, but need only once."""
         self.load = 0
         """The number of tasks that are not being stopped."""
         self.host_ports = PortHolders[str]()
@@ -99,12 +107,18 @@ class NodeInfo:
         self.generic = dict(_numbers(description.resources.generic))
         for claim in self.claims.values():
             self._take(claim)
+        self._shared = (0, 0)
+        self._share()
 
     def hold(self, task_id: str, claim: Claim) -> None:
         self.claims[task_id] = claim
         self._take(claim)
         for port in claim.requirements.host_ports:
             self.host_ports.add(port, task_id)
+        if claim.replaces:
+            self._successors[claim.replaces] = task_id
+        if self._successors:
+            self._share()
 
     def release(self, task_id: str) -> Claim:
         claim = self.claims.pop(task_id)
@@ -115,7 +129,19 @@ class NodeInfo:
             self.generic[kind] += number
         for port in held.host_ports:
             self.host_ports.remove(port, task_id)
+        if self._successors:
+            self._successors = {old: new for old, new in self._successors.items() if task_id not in (old, new)}
+            self._share()
         return claim
+
+    def without(self, task_ids: Collection[str]) -> "NodeInfo":
+        """Return a copy of the node as it will be when these tasks have stopped. It is in no index."""
+        copy = NodeInfo(self.node)
+        copy.suspect = self.suspect
+        for task_id, claim in self.claims.items():
+            if task_id not in task_ids:
+                copy.hold(task_id, claim)
+        return copy
 
     def tasks_of(self, service_id: str) -> int:
         """Return the number of the service's tasks on this node. Tasks that are being stopped do not count."""
@@ -134,6 +160,19 @@ class NodeInfo:
             if number > len(free):
                 given.append(GenericResource(kind, value=number - len(free)))
         return tuple(given)
+
+    def _share(self) -> None:
+        """Count only the larger reservation of a task and its waiting successor, because they never run together."""
+        nano_cpus = 0
+        memory_bytes = 0
+        for old_id, new_id in self._successors.items():
+            if old_id in self.claims:
+                old, new = self.claims[old_id].requirements, self.claims[new_id].requirements
+                nano_cpus += min(old.nano_cpus, new.nano_cpus)
+                memory_bytes += min(old.memory_bytes, new.memory_bytes)
+        self.nano_cpus += nano_cpus - self._shared[0]
+        self.memory_bytes += memory_bytes - self._shared[1]
+        self._shared = (nano_cpus, memory_bytes)
 
     def _take(self, claim: Claim) -> None:
         self.nano_cpus -= claim.requirements.nano_cpus

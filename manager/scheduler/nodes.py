@@ -142,7 +142,7 @@ class Nodes:
     def place(self, task: Task, info: NodeInfo, requirements: Requirements) -> None:
         """Reserve the task's resources on the node. The node must not have a claim of this task yet."""
         counts = task.desired_state < TaskState.SHUTDOWN
-        claim = Claim(task.service_id, requirements, task.generic, counts, task.is_on_trial)
+        claim = Claim(task.service_id, requirements, task.generic, counts, task.is_on_trial, task.replaces)
         if self._last_claim is None or claim != self._last_claim:
             self._last_claim = claim
         info.hold(task.id, self._last_claim)

@@ -21,7 +21,7 @@ from manager.scheduler.pool import Pool
 from manager.scheduler.queue import Batch, Queue, key_of
 from manager.scheduler.requirements import Requirements, RequirementsCache, features_of, special_features
 from manager.scheduler.sidecars import describe_group, joint_requirements, unplaced_sidecars
-from manager.scheduler.spread import Penalties, spread, spread_by_labels, stay
+from manager.scheduler.spread import Penalties, labels_of, spread, spread_by_labels, stay
 from manager.state.store import Event, EventKind, Transaction, View
 
 MAX_TASKS = 200
@@ -152,9 +152,8 @@ class Scheduler:
                 self._unwanted.add(task.id)
         elif task.status.state is TaskState.PENDING:
             container = task.spec.container
-            if self._storage is not None and (
-                container.mounts or container.run_options or task.main is not None or tasks_beside(view, task)
-            ):
+            is_special = container.mounts or container.run_options or task.replaces or task.main is not None
+            if self._storage is not None and (is_special or tasks_beside(view, task)):
                 self._bound.due.add(task.id)
             else:
                 self._queue.add(task)
@@ -221,7 +220,7 @@ class Scheduler:
         return placed
 
     def _schedule_bound(self, task_id: str, tx: Transaction, now: int) -> None:
-        """Assign a task with bound volumes, paths or sidecars, or store why it waits. Pass others on to the queue."""
+        """Assign a task with data, sidecars or a predecessor, or store why it waits. Pass others on to the queue."""
         task = tx.task(task_id)
         storage = self._storage
         self._bound.waiting.pop(task_id, None)
@@ -230,7 +229,7 @@ class Scheduler:
         if task.main is not None and not _has_node(tx.task(task.main.id)):
             return  # it gets its node together with the main task
         members = [task, *unplaced_sidecars(tx, task)]
-        if len(members) == 1 and task.main is None and not storage.concerns(tx, task):
+        if len(members) == 1 and task.main is None and not task.replaces and not storage.concerns(tx, task):
             self._queue.add(task)
             return
         self._queue.discard(task)
@@ -252,14 +251,15 @@ class Scheduler:
         destination = storage.locate(tx, members, node_of_main, now)
         if destination.among is not None:
             batch.requirements = batch.requirements._replace(path_nodes=destination.among)
+        replaced = _replaced_group(tx, task)
         if task.main is not None:
-            found = self._beside_main(destination, batch, tx)
+            found = self._beside_main(destination, batch, replaced, tx)
         else:
-            found = self._node_for(storage, destination, batch, tx, now)
+            found = self._node_for(storage, destination, batch, replaced, tx, now)
         if isinstance(found, NodeInfo):
             for member, wanted in zip(members, requirements, strict=True):
                 claims = storage.claim(tx, member, found.node, now) if member in destination.claimants else ()
-                assigned = _assign(tx, member, found, wanted, now, claims)
+                assigned = _assign(tx, member, _after_stop(found, replaced), wanted, now, claims)
                 self._nodes.place(assigned, found, wanted)
                 if claims and self._bound.waiting:
                     self._bound.wake()  # waiting tasks may share a volume that has a new home
@@ -270,7 +270,9 @@ class Scheduler:
         for member in members:
             _store_wait(tx, member, found, now, destination.is_pending)
 
-    def _beside_main(self, destination: Destination, batch: Batch, tx: Transaction) -> NodeInfo | str:
+    def _beside_main(
+        self, destination: Destination, batch: Batch, replaced: Sequence[Task], tx: Transaction
+    ) -> NodeInfo | str:
         """Return the node for a sidecar whose main task has one, or the reason why the sidecar waits.
 
         The node may be paused: the main task stays there, and may need the sidecar.
@@ -280,29 +282,47 @@ class Scheduler:
             return destination.reason or NO_SUITABLE_NODE
         self._refresh(info, tx)
         filters = [item for item in filters_for(batch.requirements) if item is not READY]
-        objection = objection_of(info, batch.requirements, filters)
+        objection = objection_of(_after_stop(info, replaced), batch.requirements, filters)
         return info if objection is None else explain({objection: 1})
 
     def _node_for(
-        self, storage: Storage, destination: Destination, batch: Batch, tx: Transaction, now: int
+        self,
+        storage: Storage,
+        destination: Destination,
+        batch: Batch,
+        replaced: Sequence[Task],
+        tx: Transaction,
+        now: int,
     ) -> NodeInfo | str:
-        """Return the node for a task with bound volumes or paths, or the reason why the task waits."""
+        """Return the node for a task that may take the room of the `replaced` ones, or the reason why it waits."""
         if destination.reason:
             return destination.reason
         if (home := self._nodes.get(destination.node_id)) is not None:
             self._refresh(home, tx)
             filters = [item for item in filters_for(batch.requirements) if item is not READY or home.suspect]
-            objection = objection_of(home, batch.requirements, filters)
+            objection = objection_of(_after_stop(home, replaced), batch.requirements, filters)
             if objection is None:
                 return home
             # A broken connection and tasks that are stopping are no reason to leave the data behind.
             is_stopping = any(not claim.counts for claim in home.claims.values())
             if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
-                advice = "; ".join(map(str, objection.advise(batch.requirements, home)))
+                advice = "; ".join(map(str, objection.advise(batch.requirements, _after_stop(home, replaced))))
                 return storage.explain(tx, destination.claimants[0], home.node, advice)
         penalties = self._penalties(batch, now)
+        own = self._room_of(replaced, batch, tx)
+        if own is not None and own not in penalties and labels_of(replaced[0].spec.placement) == batch.preferences:
+            return own
         pool = self._pool(batch, penalties, tx, 1)
-        return next(self._places(batch, pool, penalties, tx, 1), None) or pool.explain()
+        return next(self._places(batch, pool, penalties, tx, 1), None) or own or pool.explain()
+
+    def _room_of(self, replaced: Sequence[Task], batch: Batch, tx: Transaction) -> NodeInfo | None:
+        """Return the node of the `replaced` tasks, if it can take a task of the batch in their place."""
+        info = self._nodes.get(replaced[0].node_id) if replaced else None
+        if info is None:
+            return None
+        self._refresh(info, tx)
+        objection = objection_of(_after_stop(info, replaced), batch.requirements, filters_for(batch.requirements))
+        return info if objection is None else None
 
     def _pool(self, batch: Batch, penalties: Penalties, tx: Transaction, wanted: int) -> Pool:
         """Return a pool that contains the best nodes for `wanted` tasks, or else all suitable nodes."""
@@ -385,6 +405,17 @@ class Scheduler:
                 self._bound.due.add(task_id)
             else:
                 yield task
+
+
+def _replaced_group(view: View, task: Task) -> list[Task]:
+    """Return the task whose stop this one awaits, with its sidecars."""
+    replaced = view.task(task.replaces)
+    return [replaced, *tasks_beside(view, replaced)] if replaced is not None else []
+
+
+def _after_stop(info: NodeInfo, replaced: Sequence[Task]) -> NodeInfo:
+    task_ids = {task.id for task in replaced if task.id in info.claims}
+    return info.without(task_ids) if task_ids else info
 
 
 def _waits(task: Task) -> bool:

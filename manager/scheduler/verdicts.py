@@ -45,6 +45,11 @@ def could_replace(view: View, task: Task, other: Task, suspects: Collection[str]
     return not verdict.objections
 
 
+def fits_any_node(view: View, task: Task) -> bool:
+    """Return whether a node could run `task` beside its present tasks."""
+    return any(not objections_on(view, task, node) for node in view.nodes())
+
+
 def objections_on(view: View, task: Task, node: Node) -> tuple[Objection, ...]:
     """Return why the node cannot run `task` beside its present tasks."""
     (verdict,) = _verdicts([node], view.tasks_of_node(node.id), (), task, view)

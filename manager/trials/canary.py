@@ -12,7 +12,8 @@ from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.orchestrator.update_details import canary_errors, with_message
-from manager.queries.tasks import is_live, is_running, is_wanted, replicas_of
+from manager.queries.conditions import RUNS, condition_of
+from manager.queries.tasks import counts_as_running, is_live, is_wanted, replicas_of
 from manager.routing.traffic import REPORT_DELAY, ServiceTraffic, is_clearly_worse
 from manager.state.store import Transaction, View
 from manager.trials.status import promote, start_new_tasks, undo_trial
@@ -60,7 +61,7 @@ def advance_canary(
     if counts := too_many_errors(status, settings) or too_many_aborts(status, settings):
         undo_trial(tx, service, canary_errors(counts), now)
         return
-    running = sum(is_running(tx, task) for task in canaries)
+    running = sum(condition_of(tx, task) in RUNS for task in canaries)
     if running and not seen.refusing_since and _has_passed(status, settings, now):
         if status.step + 1 < len(settings.steps):
             status = replace(status, step=status.step + 1, step_started_at=0)
@@ -134,7 +135,7 @@ def _started(status: Trial, share: int, now: int) -> Trial:
 def _has_earlier_canaries(view: View, service: Service, now: int) -> bool:
     """Return whether routers may still report requests of stopped canaries, which would count against the new ones."""
     stopped = (task for task in view.tasks_of_service(service.id) if task.is_on_trial and not is_wanted(task))
-    return any(is_running(view, task) or now < task.meta.updated_at + REPORT_DELAY for task in stopped)
+    return any(counts_as_running(view, task) or now < task.meta.updated_at + REPORT_DELAY for task in stopped)
 
 
 def _is_scaling_down(view: View, service: Service) -> bool:

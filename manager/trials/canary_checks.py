@@ -6,9 +6,9 @@ from core.settings import volumes
 from core.settings.canary import FAMILY
 from core.settings.routes import route_fields
 from core.settings.service import settings_of
-from manager.orchestrator.ordered import ORDERED, is_ordered
 from manager.queries.lookup import find_service
 from manager.queries.mounts import mounted_by
+from manager.queries.update_order import ORDERED, is_ordered
 from manager.state.store import Transaction, View
 from manager.trials.status import needs_canary, old_spec, promote
 

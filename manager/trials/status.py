@@ -1,6 +1,6 @@
-"""Begins and ends canary updates. `Service.canary` holds their state.
+"""Begins and ends trials. `Service.trial` holds their state.
 
-A canary task runs in the same slot as an old task. The old spec stays in `Service.previous_spec`, so a rollback finds
+A new task runs in the same slot as an old task. The old spec stays in `Service.previous_spec`, so a rollback finds
 it, and its secrets, configs, networks and images are kept. Each end changes the service and its tasks in one
 transaction, because the routers must never see tasks of both specs without a share.
 """
@@ -22,18 +22,38 @@ from core.model import (
 )
 from core.settings.routes import PREFIX
 from core.settings.service import settings_of
+from core.settings.stops import StopReason
 from manager.orchestrator.update_details import with_message, with_note
 from manager.orchestrator.update_status import config_of, roll_back
-from manager.queries.clients import is_healthy, is_switching
+from manager.queries.clients import is_switched, is_switching
+from manager.queries.conditions import RUNS, Condition, condition_of
 from manager.queries.releases import has_same_settings
 from manager.queries.route_owners import route_conflict
-from manager.queries.tasks import is_live, is_running, is_wanted, new_task, replaces_tasks, want
+from manager.queries.tasks import is_wanted, neighbours, new_task, replaces_tasks, replicas_of
 from manager.state.store import Transaction, View
+from manager.stops.gate import stop
 
 
 def old_spec(service: Service) -> ServiceSpec:
-    """Return the spec of the tasks that are no canaries."""
+    """Return the spec of the tasks that are not on trial."""
     return service.previous_spec if service.trial and service.previous_spec else service.spec
+
+
+def serving_spec(service: Service, spec: ServiceSpec, is_rollback: bool = False) -> ServiceSpec:
+    """Return the spec of the tasks that keep the clients when the service gets `spec`.
+
+    Clients that have switched stay where they are, except in a rollback, or if `spec` is the version before.
+    """
+    old = old_spec(service)
+    goes_back = is_rollback or not replaces_tasks(old.task, spec.task)
+    return service.spec if is_switched(service) and not goes_back else old
+
+
+def ends_trial(service: Service, spec: ServiceSpec) -> bool:
+    """Return whether `spec` takes the place of the one that is on trial."""
+    if is_switching(service) and not has_same_settings(service.spec, spec):
+        return True
+    return replaces_tasks(service.spec.task, spec.task)
 
 
 def needs_canary(view: View, service: Service, spec: ServiceSpec) -> bool:
@@ -46,22 +66,21 @@ def needs_canary(view: View, service: Service, spec: ServiceSpec) -> bool:
         return False
     tasks = view.tasks_of_service(service.id)
     return service.trial is not None or (
-        bool(settings_of(old).routes) and any(is_live(task) and is_running(view, task) for task in tasks)
+        bool(settings_of(old).routes) and any(condition_of(view, task) in RUNS for task in tasks)
     )
 
 
 def store_update(tx: Transaction, before: Service, after: Service) -> None:
-    """Store `after`, which has a user's new spec. Begin, continue or end a canary update as this spec requires."""
+    """Store `after`, which has a user's new spec. Begin, continue or end a trial as this spec requires."""
     is_needed = needs_canary(tx, before, after.spec)
     if before.trial is None:
         tx.update(replace(after, trial=Trial(before.spec_version)) if is_needed else after)
         return
     old = old_spec(before)
-    ends_switch = before.trial.is_switch and not has_same_settings(before.spec, after.spec)
-    if ends_switch or replaces_tasks(before.spec.task, after.spec.task):
-        stop_new_tasks(tx, before)
-        status = Trial(before.trial.old_version) if is_needed else None
-        tx.update(replace(after, previous_spec=old, trial=status))
+    if ends_trial(before, after.spec):
+        serving = _end_trial(tx, before, after.spec)
+        trial = Trial(version_of(before, serving)) if is_needed else None
+        tx.update(replace(after, previous_spec=serving, trial=trial))
         return
     if after.spec.replicas != before.spec.replicas:
         old = replace(old, replicas=after.spec.replicas)  # a rollback must not undo the scaling
@@ -78,27 +97,52 @@ def store_update(tx: Transaction, before: Service, after: Service) -> None:
         tx.update(after)
 
 
+def _end_trial(tx: Transaction, service: Service, spec: ServiceSpec) -> ServiceSpec:
+    """Stop one of the two versions, because the service gets `spec`. Return the spec of the other one."""
+    serving = serving_spec(service, spec)
+    if serving is old_spec(service):
+        stop_new_tasks(tx, service)
+    else:
+        _keep_new_tasks(tx, service)
+    return serving
+
+
+def version_of(service: Service, spec: ServiceSpec) -> int:
+    """Return the spec version for tasks with the service's `spec` or `old_spec`."""
+    return service.spec_version if service.trial is None or spec is service.spec else service.trial.old_version
+
+
 def promote(tx: Transaction, service: Service, reason: str, now: int) -> None:
-    """Turn the canaries into ordinary tasks, and stop the old tasks in the slots of those that run.
+    """Turn the tasks on trial into ordinary ones, and stop the old tasks in the slots of those that run.
 
     A rolling update then replaces the other old tasks. The old tasks' share therefore never increases.
     """
+    _keep_new_tasks(tx, service)
+    status = in_progress(service, reason, now)
+    tx.update(replace(service, trial=None, spec_version=service.spec_version + 1, update_status=status))
+
+
+def _keep_new_tasks(tx: Transaction, service: Service) -> None:
+    tasks = list(tx.tasks_of_service(service.id))
+    new_tasks = [task for task in tasks if task.is_on_trial and is_wanted(task)]
     starts_first = config_of(tx, service).order is UpdateOrder.START_FIRST
-    for task in [task for task in tx.tasks_of_service(service.id) if task.is_on_trial and is_wanted(task)]:
-        if is_running(tx, task):
+    for task in new_tasks:
+        if condition_of(tx, task) in (*RUNS, Condition.SILENT):
             _take_slot(tx, task)
-        elif starts_first:
+        elif starts_first and task.desired_state > TaskState.READY:
             tx.change(task, is_on_trial=False)
         else:
             # With stop-first, the rolling update would stop the old tasks of all such slots at once.
-            want(tx, task, TaskState.SHUTDOWN)
-    continue_rolling(tx, service, reason, now)
+            stop(tx, task, _reason_to_end(service))
+    slots = {task.slot for task in new_tasks}
+    if is_switched(service) and len(slots) >= replicas_of(service):
+        for task in tasks:
+            if task.slot not in slots:
+                stop(tx, task, StopReason.SCALED_DOWN, removes=True)
 
 
-def continue_rolling(tx: Transaction, service: Service, reason: str, now: int) -> None:
-    """End the canary update, and leave the remaining old tasks to a rolling update."""
-    status = in_progress(service, reason, now)
-    tx.update(replace(service, trial=None, spec_version=service.spec_version + 1, update_status=status))
+def _reason_to_end(service: Service) -> StopReason:
+    return StopReason.UNDONE if is_switching(service) else StopReason.CANARY_ENDED
 
 
 def in_progress(service: Service, reason: str, now: int) -> UpdateStatus:
@@ -110,7 +154,7 @@ def in_progress(service: Service, reason: str, now: int) -> UpdateStatus:
 
 
 def undo_trial(tx: Transaction, service: Service, failure: UpdateFailure, now: int) -> None:
-    """Stop the canaries, and restore the old spec. Keep the present routes if another service has taken an old one."""
+    """Stop the new tasks, and restore the old spec. Keep the new routes if another service has taken an old one."""
     old = old_spec(service)
     if conflict := route_conflict(tx, old, service.spec):
         others = {key: value for key, value in old.labels.items() if not key.startswith(PREFIX)}
@@ -122,27 +166,19 @@ def undo_trial(tx: Transaction, service: Service, failure: UpdateFailure, now: i
 
 
 def stop_new_tasks(tx: Transaction, service: Service) -> None:
-    """Stop the canaries, unless they are the only healthy tasks of a switch.
-
-    Those become ordinary tasks, and serve until a rolling update has replaced them.
-    """
-    tasks = list(tx.tasks_of_service(service.id))
-    has_old_tasks = not is_switching(service) or any(is_healthy(tx, task) for task in tasks if not task.is_on_trial)
-    for task in tasks:
-        if not task.is_on_trial:
-            continue
-        if has_old_tasks or not is_healthy(tx, task):
-            want(tx, task, TaskState.SHUTDOWN)
-        else:
-            _take_slot(tx, task)
+    """Stop the tasks on trial. Those that have to stay become ordinary tasks, which a rolling update replaces."""
+    on_trial = [task for task in tx.tasks_of_service(service.id) if task.is_on_trial]
+    staying = [task for task in on_trial if stop(tx, task, _reason_to_end(service))]
+    for task in staying:
+        _take_slot(tx, task)
 
 
-def _take_slot(tx: Transaction, canary: Task) -> None:
-    """Turn a canary into an ordinary task, and stop the old tasks of its slot. In a move, the slot has two canaries."""
-    for task in list(tx.tasks_of_slot(canary.service_id, canary.slot)):
-        if not task.is_on_trial and task.spec != canary.spec:
-            want(tx, task, TaskState.SHUTDOWN)
-    tx.change(canary, is_on_trial=False)
+def _take_slot(tx: Transaction, new: Task) -> None:
+    """Turn a task on trial into an ordinary one, and stop the old tasks of its slot. In a move, it has two new ones."""
+    new = tx.change(new, is_on_trial=False)
+    for task in neighbours(tx, new):
+        if task.spec != new.spec:
+            stop(tx, task, StopReason.UPDATE)
 
 
 def start_new_tasks(tx: Transaction, service: Service, slots: Iterable[int], ids: IdSource, now: int) -> None:

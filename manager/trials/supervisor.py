@@ -16,7 +16,7 @@ from manager.state.store import Event, Transaction
 from manager.state.worklist import Timers, Worklist
 from manager.trials.canary import OPENING_TIME, Observed, advance_canary
 from manager.trials.status import undo_trial
-from manager.trials.switch import advance_switch
+from manager.trials.switch import advance_switch, has_passed, report_failure, reported_failure
 
 MAX_WRITES = 200
 """A step ends when it has made at least this number of writes."""
@@ -68,14 +68,25 @@ class TrialSupervisor:
         seen = self._observe(service_id, service.trial, new_tasks, now)
         self._timers.set(service_id, now + _PERIOD)
         judged = [task for task in new_tasks if not is_excused(tx, service, task)]
-        if failure := _failed_task(judged, seen.refusing_since, now):
+        failure = _failed_task(judged, seen.refusing_since, now)
+        if service.trial.is_switch:
+            self._continue_switch(tx, service, new_tasks, failure, now)
+        elif failure is not None:
             undo_trial(tx, service, failure, now)
-        elif service.trial.is_switch:
-            advance_switch(tx, service, new_tasks, self._ids, now)
         else:
             advance_canary(tx, service, seen, new_tasks, self._ids, limit, now)
             if tx.mark >= limit:
                 self._timers.set(service_id, now)
+
+    def _continue_switch(
+        self, tx: Transaction, service: Service, new_tasks: Sequence[Task], failure: UpdateFailure | None, now: int
+    ) -> None:
+        if reported_failure(service) is not None:
+            return
+        if failure is None or has_passed(tx, service):
+            advance_switch(tx, service, new_tasks, self._ids, now)
+        else:
+            report_failure(tx, service, failure)
 
     def _observe(self, service_id: str, stored: Trial, new_tasks: Sequence[Task], now: int) -> Observed:
         """Add the latest traffic to the service's counts. Start from `stored` if another writer has changed it."""

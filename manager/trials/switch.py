@@ -9,38 +9,35 @@ from itertools import chain, count, islice
 
 from core.ids import IdSource
 from core.model import (
-    FailureAction,
+    Release,
     Service,
-    ServiceSpec,
     Task,
     TaskState,
     Trial,
-    UpdateOrder,
+    UpdateFailure,
     UpdateState,
     UpdateStatus,
 )
 from core.settings.labels import STACK
-from core.settings.service import settings_of
+from core.settings.stops import StopReason
 from core.settings.updates import MAX_SWITCHED
-from manager.orchestrator.moves import ROOM_WAIT
 from manager.orchestrator.rollout import DEFAULT_MONITOR
-from manager.orchestrator.update_details import with_message
-from manager.orchestrator.update_status import IN_PROGRESS, config_of, finish, is_unfinished
-from manager.queries.clients import is_healthy, is_switching
+from manager.orchestrator.update_details import details_of, with_message
+from manager.orchestrator.update_status import HALTED, IN_PROGRESS, config_of, finish, pause, state_of
+from manager.queries.clients import is_switching
+from manager.queries.conditions import serves
 from manager.queries.nodes import is_silent
 from manager.queries.releases import active_release, is_past_watch
-from manager.queries.sidecars import is_sidecar, sidecars_of
-from manager.queries.tasks import is_live, is_wanted, replaces_tasks, replicas_of, want
+from manager.queries.tasks import is_dead, is_wanted, replaces_tasks, replicas_of
 from manager.queries.waits import may_still_run
 from manager.state.store import Transaction, View
-from manager.trials.canary_checks import obstacle, shared_change
+from manager.stops.gate import stop
 from manager.trials.status import (
-    continue_rolling,
     in_progress,
-    old_spec,
     promote,
+    serving_spec,
     start_new_tasks,
-    stop_new_tasks,
+    version_of,
 )
 
 _ALL = 100
@@ -48,13 +45,34 @@ _ALL = 100
 
 
 def begin_switch(tx: Transaction, before: Service, service: Service, old_clients: tuple[str, ...], now: int) -> None:
-    """Turn the update from `before` to the stored `service` into a switch, if the service allows one."""
-    if not _may_switch(tx, before, service):
-        return
-    old_version = before.trial.old_version if before.trial else before.spec_version
+    """Turn the update from `before` to the stored `service` into a switch."""
+    serving = serving_spec(before, service.spec, state_of(service) is UpdateState.ROLLBACK_STARTED)
+    if service.trial is not None or not replaces_tasks(serving.task, service.spec.task):
+        return  # the switch of a superseded release goes on, or has ended
     status = service.update_status or with_message(UpdateStatus(UpdateState.UPDATING, now), IN_PROGRESS)
-    trial = Trial(old_version, is_switch=True, old_clients=old_clients)
-    tx.change(service, trial=trial, previous_spec=old_spec(before), update_status=status)
+    trial = Trial(version_of(before, serving), is_switch=True, old_clients=old_clients)
+    tx.change(service, trial=trial, previous_spec=serving, update_status=status)
+
+
+def report_failure(tx: Transaction, service: Service, failure: UpdateFailure) -> None:
+    """Pause the switch, so that the controller of releases undoes it."""
+    task = tx.task(failure.task_id)
+    if task is not None and is_dead(task):
+        stop(tx, task, StopReason.ENDED)  # otherwise it would be restarted
+    pause(tx, service, failure)
+
+
+def reported_failure(service: Service) -> UpdateFailure | None:
+    status = service.update_status
+    if not is_switching(service) or status is None or status.state not in HALTED:
+        return None
+    return details_of(status).failure
+
+
+def has_passed(view: View, service: Service) -> bool:
+    """Return whether the service's release has accepted the switch. A new task that fails now is only restarted."""
+    release = view.get(Release, service.release.id) if service.release else None
+    return release is not None and is_past_watch(release)
 
 
 def advance_switch(tx: Transaction, service: Service, new_tasks: Sequence[Task], ids: IdSource, now: int) -> None:
@@ -64,10 +82,6 @@ def advance_switch(tx: Transaction, service: Service, new_tasks: Sequence[Task],
     needed = replicas_of(service)
     if not 0 < needed <= MAX_SWITCHED:  # the service was scaled
         promote(tx, service, f"the service has {needed} replicas now", now)
-        return
-    if needed > 1 and not stored.share and _lacks_room(new_tasks, now):
-        stop_new_tasks(tx, service)
-        continue_rolling(tx, service, "the nodes have no room for all new tasks, so they start in batches", now)
         return
     _keep_number(tx, service, new_tasks, ids, now)
     status = _next_status(tx, service, stored, now)
@@ -87,45 +101,12 @@ def watch_end(view: View, service: Service) -> int:
     return service.trial.step_started_at + (config_of(view, service).monitor or DEFAULT_MONITOR)
 
 
-def _may_switch(view: View, before: Service, service: Service) -> bool:
-    spec = service.spec
-    settings = settings_of(spec)
-    if not settings.updates.switch or settings.canary is not None or service.trial is not None:
-        return False
-    if is_unfinished(before) and not is_switching(before):
-        return False  # the old tasks have several specs
-    if is_sidecar(service) or sidecars_of(view, spec.name) or obstacle(spec):
-        return False
-    config = config_of(view, service)
-    if config.order is not UpdateOrder.START_FIRST:
-        return False
-    if config.failure_action is FailureAction.CONTINUE or config.max_failure_ratio:
-        return False  # a switch ends at the first failure
-    old = old_spec(before)
-    if not replaces_tasks(old.task, spec.task) or shared_change(view, old, spec):
-        return False
-    return 0 < replicas_of(service) <= MAX_SWITCHED and _runs_only(view, service, old)
-
-
-def _runs_only(view: View, service: Service, spec: ServiceSpec) -> bool:
-    """Return whether tasks of the service run, and all have `spec`. An earlier switch may have left its new tasks."""
-    running = [
-        task for task in view.tasks_of_service(service.id) if is_live(task) and task.status.state is TaskState.RUNNING
-    ]
-    return bool(running) and not any(replaces_tasks(task.spec, spec.task) for task in running)
-
-
-def _lacks_room(new_tasks: Sequence[Task], now: int) -> bool:
-    unplaced = [task for task in new_tasks if task.status.state < TaskState.ASSIGNED and task.status.err]
-    return any(now >= (task.meta.created_at or now) + ROOM_WAIT for task in unplaced)
-
-
 def _keep_number(tx: Transaction, service: Service, new_tasks: Sequence[Task], ids: IdSource, now: int) -> None:
     """Start or remove new tasks until there is one for each replica. They take the slots of the old tasks first."""
     needed = replicas_of(service)
-    healthy_first = sorted(new_tasks, key=lambda task: (not is_healthy(tx, task), task.slot))
+    healthy_first = sorted(new_tasks, key=lambda task: (not serves(tx, task), task.slot))
     for task in healthy_first[needed:]:
-        want(tx, task, TaskState.REMOVE)
+        stop(tx, task, StopReason.SCALED_DOWN, removes=True)
     used = {task.slot for task in tx.tasks_of_service(service.id) if is_wanted(task)}
     preferred = sorted(used - {task.slot for task in new_tasks})
     further = (slot for slot in count(1) if slot not in used)
@@ -155,7 +136,7 @@ def _next_status(view: View, service: Service, stored: Trial, now: int) -> Trial
 
 def _healthy_slots(view: View, service: Service, is_on_trial: bool) -> int:
     tasks = (task for task in view.tasks_of_service(service.id) if task.is_on_trial == is_on_trial)
-    return len({task.slot for task in tasks if is_healthy(view, task)})
+    return len({task.slot for task in tasks if serves(view, task)})
 
 
 def _only_awaits_nodes(view: View, service: Service) -> bool:
@@ -172,11 +153,6 @@ def _is_held(view: View, service: Service) -> bool:
 
 
 def _retire_old_tasks(tx: Transaction, service: Service, now: int) -> None:
-    tasks = list(tx.tasks_of_service(service.id))
-    slots = {task.slot for task in tasks if task.is_on_trial and is_wanted(task)}
-    for task in tasks:
-        if task.slot not in slots:
-            want(tx, task, TaskState.REMOVE)
     promote(tx, service, "the old tasks stop", now)
     promoted = tx.service(service.id)
     assert promoted is not None

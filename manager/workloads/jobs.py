@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
 from core.ids import IdSource
-from core.model import Availability, HostPath, Node, NodeState, Service, ServiceMode, Task, TaskSpec, TaskState
+from core.model import Availability, HostPath, Node, NodeState, Service, ServiceMode, Task, TaskState
+from core.settings.stops import StopReason
 from manager.orchestrator.restart import is_filled, replace_task, restart
-from manager.queries.bindings import must_be_replaced
 from manager.queries.nodes import node_changed
 from manager.queries.paths import changed_paths, users_of
 from manager.queries.sidecars import is_sidecar
@@ -22,14 +22,13 @@ from manager.queries.tasks import (
     iteration_of,
     may_have,
     new_task,
-    satisfies,
     spec_changed,
-    want,
+    suits_group,
 )
-from manager.queries.teams import is_open_to
-from manager.queries.waits import may_still_run, must_give_up_node
-from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
+from manager.queries.waits import may_still_run
+from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.state.worklist import Timers, Worklist
+from manager.stops.gate import reason_to_leave, reason_to_vacate, stop
 from manager.workloads.cron_runs import is_kept, with_result_of_tasks
 
 MAX_WRITES = 200
@@ -135,9 +134,9 @@ class JobOrchestrator:
         self._timers.clear((service_id, slot))
         for task in tx.tasks_of_slot(service_id, slot):
             if isinstance(slot, str) and tx.node(slot) is None and service.cron is None:  # a cron run keeps its failure
-                want(tx, task, TaskState.REMOVE)
+                stop(tx, task, StopReason.NODE_REMOVED, removes=True)
             elif task.job_iteration != iteration_of(service):
-                want(tx, task, TaskState.SHUTDOWN if is_kept(tx, service, task) else TaskState.REMOVE)
+                stop(tx, task, StopReason.RUN_ENDED, removes=not is_kept(tx, service, task))
         if slot in run.stopping and not _has_earlier_task(tx, service, slot):
             run.stopping.remove(slot)
             if not run.stopping:
@@ -164,7 +163,7 @@ class JobOrchestrator:
             node = tx.node(node_id)
             if may_have(tx, node, service):
                 tx.create(new_task(service, 0, node_id, self._ids, now, TaskState.READY))
-            elif node is not None and _is_expected(node) and _suits(tx, node, service, service.spec.task):
+            elif node is not None and _is_expected(node) and suits_group(tx, node, service):
                 run.busy.add(node_id)
         if _is_busy(tx, service.id, node_id):
             run.busy.add(node_id)
@@ -174,21 +173,20 @@ class JobOrchestrator:
         is_global = service.spec.mode is ServiceMode.GLOBAL_JOB
         node = tx.node(task.node_id)
         if not _is_active(service) or (completed and (is_dead(task) or task.desired_state is TaskState.READY)):
-            want(tx, task, TaskState.SHUTDOWN)
+            stop(tx, task, StopReason.RUN_ENDED)
         elif service.cron is not None and task.status.state < TaskState.ASSIGNED and task.spec != service.spec.task:
             # The task has not begun. With its old spec it may never get a node, and would block all later runs.
-            want(tx, task, TaskState.REMOVE)
+            stop(tx, task, StopReason.UPDATE, removes=True)
         elif is_dead(task):
             if is_global and not may_have(tx, node, service):
-                want(tx, task, TaskState.SHUTDOWN)
+                stop(tx, task, StopReason.ENDED)
             elif (time := restart(tx, service, task, self._ids, now)) is not None:
                 self._timers.set((service.id, slot_of(task)), time)
         elif is_global:
-            spec = service.spec.task if service.cron is None else task.spec  # a deployment must not stop a cron run
-            if node is None or must_give_up_node(tx, task) or not _suits(tx, node, service, spec):
-                want(tx, task, TaskState.SHUTDOWN)
-        elif must_be_replaced(tx, task):
-            replace_task(tx, service, task, self._ids, now)
+            if reason := reason_to_leave(tx, task):
+                stop(tx, task, reason)
+        elif task.node_id and (reason := reason_to_vacate(node)):
+            replace_task(tx, service, task, reason, self._ids, now)
 
     def _begin(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
         """Create tasks in more slots. Stop at the job's concurrency, or when `tx.mark` reaches `limit`.
@@ -223,10 +221,6 @@ def _run_changed(event: Event) -> bool:
     if not (isinstance(new, Service) and isinstance(old, Service) and new.cron and old.cron):
         return False
     return new.cron.run != old.cron.run
-
-
-def _suits(view: View, node: Node, service: Service, spec: TaskSpec) -> bool:
-    return satisfies(node, spec) and is_open_to(view, service.spec.name, node)
 
 
 def _is_expected(node: Node) -> bool:

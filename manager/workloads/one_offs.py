@@ -27,7 +27,7 @@ from core.settings.teams import stack_of
 from manager.queries.bindings import present
 from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_running, satisfies
+from manager.queries.tasks import counts_as_running, satisfies
 from manager.queries.teams import team_of
 from manager.state.store import Event, Transaction, View
 from manager.state.store.level import level_of
@@ -83,7 +83,7 @@ def _node_with_data(view: View, spec: ServiceSpec) -> str:
     service = view.service_by_name(spec.name)
     has_data = names or any(m.type is MountType.BIND and not m.files for m in spec.task.container.mounts)
     tasks = view.tasks_of_service(service.id) if service is not None and has_data else ()
-    beside = [task.node_id for task in sorted(tasks, key=lambda task: task.slot) if is_running(view, task)]
+    beside = [task.node_id for task in sorted(tasks, key=lambda task: task.slot) if counts_as_running(view, task)]
     copies = [node.id for name in names for node, _ in present(view, name)]
     return next(filter(None, (*homes, *beside, *copies)), "")
 

@@ -9,6 +9,7 @@ from core.settings.service import settings_of
 from core.settings.volumes import PLACEMENT, SHARING, Policy
 from manager.queries import members
 from manager.queries.bindings import bindings_of
+from manager.queries.conditions import serving_tasks
 from manager.queries.tasks import replicas_of
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
@@ -62,7 +63,7 @@ def _shared_node(view: View, service: Service) -> str:
 
 def _needed_surplus(view: View, current: Service, replicas: int, quorum: int) -> str:
     """Return why the service must keep its highest slots. Scaling to 0 is allowed, because it is no accident."""
-    removes_healthy = replicas > 0 and any(task.slot > replicas for task in members.healthy(view, current))
+    removes_healthy = replicas > 0 and any(task.slot > replicas for task in serving_tasks(view, current))
     left = sum(task.slot <= replicas for task in members.available(view, current))
     if removes_healthy and left < quorum:
         return f"would be lost, because only {left} of the first {replicas} members are available: repair them first"

@@ -10,8 +10,10 @@ from dataclasses import replace
 from core.ids import IdSource
 from core.model import DependencyCondition, JobStatus, MainTask, Service, Task, TaskState
 from core.settings.service import settings_of
+from core.settings.stops import StopReason
 from manager.orchestrator.restart import delay_end, may_replace, start_time, stop_limit
 from manager.orchestrator.retries import backoff_end
+from manager.orchestrator.starter import start_task
 from manager.queries.sidecars import main_of, shares_of, sidecars_of
 from manager.queries.tasks import (
     ended_by_itself,
@@ -21,12 +23,12 @@ from manager.queries.tasks import (
     is_wanted,
     neighbours,
     new_task,
+    newest,
     successor,
-    target_state_of,
-    want,
 )
 from manager.state.store import Event, Transaction
 from manager.state.worklist import Timers, Worklist
+from manager.stops.gate import stop
 
 MAX_WRITES = 200
 """The maximum number of writes in one step, apart from those for the step's events."""
@@ -81,7 +83,7 @@ class SidecarOrchestrator:
             if task.main is not None:
                 self._groups.add(task.main.id)
             else:
-                want(tx, task, TaskState.REMOVE)  # of an earlier version, which ignored the label
+                stop(tx, task, StopReason.REGROUPED, removes=True)  # an earlier version ignored the label
         if (main := main_of(tx, service)) is not None:
             self._groups.extend(task.id for task in tx.tasks_of_service(main.id) if is_live(task))
 
@@ -91,7 +93,7 @@ class SidecarOrchestrator:
         if main is None or not is_live(main):
             is_removed = main is None or main.desired_state is TaskState.REMOVE
             for task in beside:
-                want(tx, task, TaskState.REMOVE if is_removed else TaskState.SHUTDOWN)
+                stop(tx, task, StopReason.MAIN_STOPPED, removes=is_removed)
             return
         beside = [task for task in beside if task.desired_state < TaskState.REMOVE]
         times = [
@@ -121,7 +123,7 @@ class SidecarOrchestrator:
             if restart_at > now:
                 return restart_at
             is_allowed = may_replace(tx, own, task, now)
-            want(tx, task, TaskState.SHUTDOWN)
+            stop(tx, task, StopReason.ENDED)
             if not is_allowed:
                 return None
             shares = shares_of(service) if is_job else task.main.shares
@@ -131,7 +133,7 @@ class SidecarOrchestrator:
         start_at = start_time(tx, own, task, now)
         if start_at > now:
             return start_at
-        want(tx, task, target_state_of(service))
+        start_task(tx, service, task)
         return None
 
     def _current_task(
@@ -153,6 +155,9 @@ class SidecarOrchestrator:
 
 def _create(tx: Transaction, task: Task, main: Task, shares: tuple[str, ...]) -> Task:
     task = replace(task, node_id=main.node_id, main=MainTask(main.id, shares), scheduled_at=main.scheduled_at)
+    former = tx.find(Task, "main", main.replaces) if main.replaces else ()
+    replaced = newest(other for other in former if other.service_id == task.service_id)
+    task = replace(task, replaces=replaced.id if replaced else "")
     tx.create(task)
     return task
 

@@ -5,8 +5,9 @@ from difflib import get_close_matches
 
 from core.errors import FailedPrecondition, NotFound
 from core.model import Service, Task, TaskState, TaskStatus
+from manager.queries.conditions import RUNS, condition_of
 from manager.queries.lookup import full_name_of
-from manager.queries.tasks import is_running, is_wanted
+from manager.queries.tasks import is_wanted
 from manager.state.store import View
 
 _CONTAINER_ID = re.compile(r"[0-9a-f]{4,64}")
@@ -82,7 +83,7 @@ def running_tasks(view: View, ref: str) -> list[Task]:
             raise NotFound(f"there is no service or running task {ref}{_advice(view, ref)}")
         return [task]
     tasks = view.tasks_of_service(service.id)
-    running = [task for task in tasks if is_wanted(task) and is_running(view, task)]
+    running = [task for task in tasks if condition_of(view, task) in RUNS]
     if not running:
         raise FailedPrecondition(f"{ref} has no running task: to see why, run `pyswarm service explain {ref}`")
     return sorted(running, key=lambda task: (task.slot, task.node_id, task.meta.created_at))

@@ -10,6 +10,7 @@ import pytest
 
 from core.host_addresses import PortHolders
 from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateState, VolumeJobKind
+from core.settings.stops import StopReason
 from core.settings.volumes import Policy
 from manager.allocator.ports import PortTable
 from manager.control import secrets_and_configs, services
@@ -32,11 +33,12 @@ from manager.orchestrator import (
 )
 from manager.orchestrator.rollout import OrderedRollout, Rollout
 from manager.queries import clients
-from manager.queries.tasks import is_live, successor, want
+from manager.queries.tasks import is_live, successor
 from manager.routing import canary_status, servers, switch
 from manager.scheduler import filters
 from manager.scheduler.node_info import NodeInfo
 from manager.state.store import Transaction, decode_entry, store, transaction
+from manager.stops import gate
 from manager.storage.volumes import homes, orders, placement, transfers
 from manager.workloads import jobs
 from tests.support.cluster_sim.disk import Disk
@@ -67,8 +69,8 @@ def no_scaling_down(patch: pytest.MonkeyPatch) -> None:
 
 
 def duplicate_tasks(patch: pytest.MonkeyPatch) -> None:
-    def replace_task(tx: Transaction, service: Any, task: Any, ids: Any, now: int) -> None:
-        want(tx, task, TaskState.SHUTDOWN)
+    def replace_task(tx: Transaction, service: Any, task: Any, reason: Any, ids: Any, now: int) -> None:
+        gate.stop(tx, task, StopReason.NOT_NEEDED)
         tx.create(successor(service, task, ids, now))
         tx.create(successor(service, task, ids, now))
 
@@ -130,7 +132,7 @@ def desired_state_from_agents(patch: pytest.MonkeyPatch) -> None:
         record_statuses(tx, node_id, statuses)
         for task_id, status in statuses.items():
             if status.state > TaskState.RUNNING and (task := tx.task(task_id)) is not None:
-                want(tx, task, TaskState.SHUTDOWN)
+                gate.stop(tx, task, StopReason.NOT_NEEDED)
 
     patch.setattr(small_cluster, "record_statuses", record)
 
@@ -138,13 +140,13 @@ def desired_state_from_agents(patch: pytest.MonkeyPatch) -> None:
 def reported_state_from_managers(patch: pytest.MonkeyPatch) -> None:
     """Let managers record a task as stopped before its agent reports the end."""
 
-    def stop(tx: Transaction, task: Any, desired: TaskState) -> None:
-        want(tx, task, desired)
+    def stop(tx: Transaction, task: Any, reason: StopReason, now: int = 0) -> None:
+        gate.stop(tx, task, reason, now)
         current = tx.task(task.id)
         if current is not None and current.status.state <= TaskState.RUNNING:
             tx.update(replace(current, status=replace(current.status, state=TaskState.SHUTDOWN)))
 
-    patch.setattr(update, "want", stop)
+    patch.setattr(update, "stop", stop)
 
 
 def early_task_deletion(patch: pytest.MonkeyPatch) -> None:
@@ -441,7 +443,7 @@ def reverts_restart_old_tasks(patch: pytest.MonkeyPatch) -> None:
     def stop_all(tx: Transaction, service: Any) -> None:
         for task in list(tx.tasks_of_service(service.id)):
             if task.is_on_trial or task.slot > 1:
-                want(tx, task, TaskState.SHUTDOWN)
+                gate.stop(tx, task, StopReason.NOT_NEEDED)
 
     patch.setattr(canary_status, "stop_new_tasks", stop_all)
     patch.setattr("tests.support.cluster_sim.log_rules.LogRules._check_start_first", lambda self, events: None)

@@ -21,7 +21,7 @@ ALLOWED = {
     "manager/diagnosis/remedies.py": "the errors of tasks come from the engine, the runtime, and agents of any version",
     "manager/notifications/texts.py": _LAYOUT,
     "manager/orchestrator/start_conditions.py": _STORED,
-    "manager/orchestrator/update_status.py": _STORED,
+    "manager/orchestrator/update_details.py": "for records from before feature level 8",
     "manager/storage/volumes/problems.py": _STORED,
     "pyswarm/client/compose/document.py": _FOREIGN,
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,

@@ -4,12 +4,13 @@ from collections.abc import Sequence
 
 from core.clock import MILLISECOND, SECOND
 from core.ids import IdSource
-from core.model import Cluster, Node, Release, Service, Task
+from core.model import Cluster, Node, Release, Service, StoreObject, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS
 from manager.control.releases.expiry import remove_expired
 from manager.control.releases.renames import end_handovers
 from manager.control.releases.steps import Leader, Routing, advance
+from manager.control.releases.switches import undo_failed_switches
 from manager.control.releases.watch import Watches
 from manager.queries.nodes import is_silent
 from manager.queries.releases import (
@@ -23,6 +24,7 @@ from manager.queries.releases import (
 )
 from manager.routing.traffic import Traffic
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
+from manager.trials.switch import reported_failure
 
 LEADER_GRACE = 60 * SECOND
 """A new leader lets no release or stack reach a time limit within this time (ns): nodes must reconnect first."""
@@ -62,7 +64,7 @@ class ReleaseSupervisor:
             if isinstance(event.old, Node) and is_silent(event.old):
                 self._watches.note_silence(tx, event.old, now)
             for stack in self._stacks_of(tx, event):
-                time = now if isinstance(event.object, Release) else self._earliest.get(stack, now)
+                time = now if _is_urgent(event.object) else self._earliest.get(stack, now)
                 self._due[stack] = min(time, self._due.get(stack, time))
         for stack in [stack for stack, time in self._due.items() if time <= now]:
             if now < self._paused_until <= now + MILLISECOND:
@@ -86,7 +88,7 @@ class ReleaseSupervisor:
             return ()
         stack = item.spec.labels[STACK]
         is_followed = stack in self._earliest or stack in self._empty_since or stack in self._with_handover
-        return [stack] if is_followed or event.kind is EventKind.DELETE else ()
+        return [stack] if is_followed or _is_urgent(item) or event.kind is EventKind.DELETE else ()
 
     def _check(self, tx: Transaction, stack: str, now: int) -> None:
         self._earliest.pop(stack, None)
@@ -97,6 +99,7 @@ class ReleaseSupervisor:
         if advance(tx, stack, self._leader, now, may_expire=now >= grace_end):
             self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
             self._due[stack] = self._paused_until
+        undo_failed_switches(tx, stack, now)
         end_handovers(tx, stack)
         _tidy(tx, stack, now)
         self._plan_next_check(tx, stack, now)
@@ -131,6 +134,10 @@ class ReleaseSupervisor:
             return
         for release in releases:
             tx.delete(Release, release.id)
+
+
+def _is_urgent(item: StoreObject) -> bool:
+    return isinstance(item, Release) or (isinstance(item, Service) and reported_failure(item) is not None)
 
 
 def _tidy(tx: Transaction, stack: str, now: int) -> None:

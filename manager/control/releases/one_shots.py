@@ -1,11 +1,13 @@
 """Services that run to completion, such as migrations."""
 
 from core.model import Service, Task, TaskState
+from core.settings.stops import StopReason
 from manager.orchestrator.start_conditions import has_completed
 from manager.queries.releases import services_of
-from manager.queries.tasks import is_live, want
+from manager.queries.tasks import is_live
 from manager.queries.waits import may_still_run
 from manager.state.store import Transaction, View
+from manager.stops.gate import stop
 
 
 def ran_to_completion(view: View, service: Service) -> bool:
@@ -32,7 +34,7 @@ def halt_one_shots(tx: Transaction, stack: str, stops_running: bool = False) -> 
             continue
         for task in list(tx.tasks_of_service(service.id)):
             if is_live(task) and (stops_running or not _was_started(tx, task)):
-                want(tx, task, TaskState.SHUTDOWN)
+                stop(tx, task, StopReason.RELEASE_ENDED)
         if not service.halted:
             tx.change(service, halted=True)
 

@@ -1,14 +1,15 @@
 """Turns a request into a release: compares the wanted specs with the stack's services. Changes nothing."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
 from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
-from core.levels import LEVEL_0_5
+from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
+from core.model.releases import ReleaseOptions
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, Revert, State
@@ -19,6 +20,7 @@ from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
 from manager.control.releases.removals import with_removal_times
 from manager.control.releases.restarts import restarted_specs
+from manager.control.releases.update_plan.plan import with_plans
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
@@ -67,10 +69,10 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
     if request.options.is_ordered and level_of(view) >= LEVEL_0_5:
         watch = ReleaseWatch()
         changed = with_removal_times(view, changed, services, plan.wanted)
-    return Release(
+    release = Release(
         stack=request.stack,
         number=releases[0].number + 1 if releases else 1,
-        options=request.options,
+        options=_options_of(request, versions),
         services=(*in_order(view, changed, plan.wanted, request.options.is_ordered), *plan.kept),
         specs=packed(Specs(plan.wanted, plan.earlier)),
         has_specs=True,
@@ -83,6 +85,14 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
         backups=planned_backups(view, changed, plan.wanted.values()),
         watch=watch,
     )
+    return with_plans(view, release) if watch is not None and level_of(view) >= LEVEL_0_6 else release
+
+
+def _options_of(request: ReleaseRequest, versions: Sequence[Release]) -> ReleaseOptions:
+    """Return the request's options. A rollback or restart has no files, so those of the last deployment count."""
+    if versions and (request.is_rollback or request.options.is_restart):
+        return replace(request.options, may_stop_first=versions[0].options.may_stop_first)
+    return request.options
 
 
 class _Plan:

@@ -17,7 +17,8 @@ from manager.diagnosis import Code, RouteCheck, Severity
 from manager.orchestrator.restart import stop_limit
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import config_of
-from manager.queries.clients import drain_timeout_of, is_healthy, is_switching, listens
+from manager.queries.clients import drain_timeout_of, is_switching, listens
+from manager.queries.conditions import serves
 from manager.queries.finding import ADVISORIES, OF_HOSTS
 from manager.queries.handover import rivals_of
 from manager.queries.releases import (
@@ -140,7 +141,7 @@ class Judge:
         return names
 
     def _serves(self, service: Service) -> bool:
-        return any(is_healthy(self._view, task) for task in self._view.tasks_of_service(service.id))
+        return any(serves(self._view, task) for task in self._view.tasks_of_service(service.id))
 
     def _has_replicas_after_revert(self, service: Service) -> bool:
         spec: ServiceSpec | None = service.spec
@@ -198,8 +199,18 @@ class Judge:
         names = [name for name in in_the_way if self._verdicts[name].progress is not Progress.DONE]
         names += [name for name in awaits if self._verdicts[name].progress not in READY]
         names += [name for name in (*member.awaits, *member.after) if self._verdicts[name].waits_for]
+        names += [name for name in (*member.awaits, *member.after) if self._has_room_of(member, name)]
         names += self._port_holders(spec)
         return list(dict.fromkeys(names))
+
+    def _has_room_of(self, member: ReleasedService, name: str) -> bool:
+        """Return whether the plan lets `member` follow the service `name`, and that has not freed its room yet."""
+        if member.plan is None or name not in member.plan.follows:
+            return False
+        if self._verdicts[name].progress not in READY:
+            return True
+        tasks = self._view.tasks_of_service(self._services[name].id)
+        return any(self._is_stopping(task) for task in tasks if not is_wanted(task))
 
     def _waits_by_itself(self, spec: ServiceSpec) -> bool:
         """Return whether the service has not started yet, so that its tasks wait for its dependencies anyway."""

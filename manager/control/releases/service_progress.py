@@ -32,6 +32,7 @@ from manager.orchestrator.update_details import failure_of
 from manager.orchestrator.update_status import config_of
 from manager.queries import members
 from manager.queries.clients import is_switched, is_switching, listens
+from manager.queries.conditions import serving_tasks
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import host_of, is_dead, is_dirty, label_of, newest, replicas_of
@@ -171,7 +172,7 @@ class ServiceJudge:
         view, service = self._view, self._service
         if replicas_of(service) - skipped_slots(view, service, is_rollback=False) > members.quorum_of(service):
             return ""
-        outdated = (task for task in members.healthy(view, service) if is_dirty(view, task, service))
+        outdated = (task for task in serving_tasks(view, service) if is_dirty(view, task, service))
         return next((members.why_needed(view, task) for task in outdated), "")
 
     def _is_rolled_back(self) -> bool:

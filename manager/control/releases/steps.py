@@ -15,12 +15,13 @@ from core.settings.releases import Action, Cause, Progress, Revert, Spared, Stat
 from manager.control.kinds import writes_of
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
-from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.planning import with_credentials
 from manager.control.releases.progress import READY, Judge, needs_revert, stalled
 from manager.control.releases.renames import hand_over, takes_over
 from manager.control.releases.restarts import force_update_of
 from manager.control.releases.service_progress import Verdict, is_past_timeout
+from manager.control.releases.switches import follow_method, give_room
+from manager.control.releases.update_plan.plan import method_of
 from manager.control.releases.watch import Watches, withdraw_names
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
 from manager.images.catalog import with_pinned_image
@@ -41,7 +42,6 @@ from manager.queries.releases import (
 from manager.queries.tasks import is_live, replaces_tasks
 from manager.queries.teams import team_of
 from manager.state.store import KINDS, PENDING, Transaction, View
-from manager.trials.switch import begin_switch
 
 PROGRESS_LIMIT = 600 * SECOND
 _ENDS = (Progress.DONE, Progress.REVERTED, Progress.UNTOUCHED)
@@ -107,6 +107,7 @@ def _advance_running(
         return None
     hand_over(tx, release, [name for name, verdict in verdicts.items() if verdict.progress not in READY])
     withdraw_names(tx, release, verdicts)
+    give_room(tx, _stored(tx, release), now)
     if tx.mark > mark or leader.watches is None:
         return None
     cause = leader.watches.observe(tx, release, verdicts, now)
@@ -197,6 +198,7 @@ def send(
         return
     spec = with_pinned_image(tx, spec)
     is_passive = not is_revert and takes_over(tx, release, spec, service)
+    method = "" if is_revert else method_of(tx, release, member)
     if service is None:
         service_id = ids()
         add_service(tx, service_id, spec, now, _author_of(release), with_stack=True)
@@ -213,8 +215,8 @@ def send(
         wait_reason="" if returns else stored.wait_reason,
         is_passive=is_passive or stored.is_passive,
     )
-    if service is not None and _keeps_old_tasks(release, member):
-        begin_switch(tx, service, stored, outgoing_tasks(tx, release), now)
+    if service is not None and not is_revert:
+        follow_method(tx, release, method, service, stored, now)
 
 
 def _author_of(release: Release) -> str:
@@ -239,15 +241,6 @@ def _update(
         store_spec(tx, service, spec, now, _author_of(release), with_stack=True)
     elif is_forced or not is_same_spec(spec, service.spec) or state_of(service) in HALTED:
         restore_spec(tx, service, spec, now, _author_of(release), with_stack=True)
-
-
-def _keeps_old_tasks(release: Release, member: ReleasedService) -> bool:
-    """Return whether the service's old version stays until the new one has proved itself."""
-    if release.watch is None or release.state == State.REVERTING:
-        return False
-    if release.options.revert == Revert.NEVER and not release.is_rollback:
-        return False
-    return not member.is_one_shot and member.name not in release.options.keep_paused
 
 
 def _must_run_again(view: View, service: Service, spec: ServiceSpec) -> bool:

@@ -29,7 +29,7 @@ from core.settings import autoscale, cron, paths, quorum, ready, socket_mounts, 
 from core.settings.task_template import expand, templates_of
 from manager.control.validation.checks import check_count, check_duration, check_size
 from manager.control.validation.task import validate_task_spec
-from manager.orchestrator.ordered import ORDERED
+from manager.queries.update_order import ORDERED
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[-_A-Za-z0-9]*[A-Za-z0-9])?")
 _LAST_PORT = 65_535

@@ -188,7 +188,9 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
 def _forget(tx: Transaction, request: _Request) -> None:
     volume = transfers.idle(tx, _stored(tx, request.command.name))
     _check_home_is_off(tx, volume, request.command)
-    is_repair = advice.obstacle_of(tx, volume) == advice.DOWN or any(map(members.is_unhealthy, claimants(tx, volume)))
+    is_repair = advice.obstacle_of(tx, volume) == advice.DOWN or any(
+        map(members.fails_health_check, claimants(tx, volume))
+    )
     if not is_repair and (reason := members.why_volume_is_needed(tx, volume)):
         raise FailedPrecondition(f"{reason}. Repair the other members first")
     if not homes.is_missing(tx, volume):

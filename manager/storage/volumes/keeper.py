@@ -17,6 +17,7 @@ from core.model import (
     VolumeClaim,
     VolumeJobKind,
 )
+from core.settings.stops import StopReason
 from manager.orchestrator.moves import move_if_needed
 from manager.queries.bindings import (
     Binding,
@@ -34,10 +35,12 @@ from manager.queries.mounts import mounted_by
 from manager.queries.nodes import hostname_of, node_changed
 from manager.queries.releases import pending_backups, services_of
 from manager.queries.sidecars import main_task_of
-from manager.queries.tasks import holds_slot, is_live, neighbours, spec_changed, successor, want
+from manager.queries.tasks import holds_slot, is_live, neighbours, spec_changed, successor
+from manager.queries.update_order import is_safe
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist
+from manager.stops.gate import stop
 from manager.storage.volumes import backup_checks, homes, recovery, reported_partners, runs, transfers
 from manager.storage.volumes.orders import volumes_of_node
 from manager.storage.volumes.placement import claim_on, store_found, with_owner
@@ -158,7 +161,7 @@ class VolumeKeeper:
         if task is None or service is None or not is_live(task) or task.status.state < TaskState.ASSIGNED:
             return
         if not all(_is_current(tx, task, claim) for claim in task.volumes):
-            self._replace(tx, task, now)
+            self._replace(tx, task, StopReason.VOLUME_CHANGED, now)
             return
         if homes.may_have_written(task):
             for binding in bindings_of(tx, service, task.slot, task.spec):
@@ -171,7 +174,7 @@ class VolumeKeeper:
             if volume.node_id == task.node_id:
                 claims.append(claim_on(volume, binding))
             elif binding.policy.waits and (binding.mounted.is_read_only or not homes.may_have_written(task)):
-                self._replace(tx, task, now)
+                self._replace(tx, task, StopReason.VOLUME_CHANGED, now)
                 return
         if tuple(claims) != task.volumes:
             task = tx.change(task, volumes=tuple(claims))
@@ -195,11 +198,8 @@ class VolumeKeeper:
         changed, check_time = backup_checks.with_check(tx, changed, self._ids, now)
         changed, standby_time = runs.with_standby(tx, changed, self._ids, now)
         if changed.backup.run_id:
-            # A job that is repeated after a restart of its node asks for the stop again.
-            must_stop = runs.backup_status(tx, changed).is_ready
-            if must_stop and not changed.backup.has_stopped:
-                self._replace_all(tx, volume, now)
-            changed = replace(changed, backup=replace(changed.backup, has_stopped=must_stop))
+            changed = self._stop_for_backup(tx, changed, now)
+            backup_time = now + transfers.RECHECK if changed.backup.waits_for else backup_time
         if changed != volume:
             runs.store(tx, volume, changed, now)
             return  # the event of this write brings the volume back
@@ -207,14 +207,26 @@ class VolumeKeeper:
         if times := [time for time in due if time]:
             self._timers.set(volume.id, min(times))
 
+    def _stop_for_backup(self, tx: Transaction, volume: Volume, now: int) -> Volume:
+        """Stop the volume's tasks if its running backup asks for it. Return the volume with the result."""
+        backup = volume.backup
+        # A job that is repeated after a restart of its node asks for the stop again.
+        must_stop = runs.backup_status(tx, volume).is_ready
+        is_due = must_stop and not backup.has_stopped
+        if (is_due or backup.waits_for) and (wait := runs.wait_before_stop(tx, volume)):
+            return replace(volume, backup=replace(backup, waits_for=wait.text))
+        if is_due:
+            self._replace_all(tx, volume, StopReason.BACKUP, now)
+        return replace(volume, backup=replace(backup, has_stopped=must_stop, waits_for=""))
+
     def _check_transfer(self, tx: Transaction, volume: Volume, now: int) -> int | None:
         """Continue the volume's transfer, or start one for a drain or a recovery. Return when (ns) to check again."""
         if volume.transfer is not None and volume.transfer.is_active:
             if transfers.stops_tasks(volume):
-                self._replace_all(tx, volume, now)
+                self._replace_all(tx, volume, transfers.reason_to_stop(volume.transfer), now)
             reported_partners.add_to_restore(tx, volume.transfer, self._ids, now)
             transfers.advance(tx, volume.transfer, now)
-            return None
+            return now + transfers.RECHECK if transfers.wait_of(tx, volume.transfer) else None
         self._tasks.extend(task.id for task in claimants(tx, volume) if is_live(task) and must_be_replaced(tx, task))
         if volume.awaits_restore and not volume.removed:
             return recovery.restore(tx, volume, self._ids(), now)
@@ -222,25 +234,23 @@ class VolumeKeeper:
             return transfers.follow_drain(tx, volume, self._ids(), now)
         return None
 
-    def _replace_all(self, tx: Transaction, volume: Volume, now: int) -> None:
+    def _replace_all(self, tx: Transaction, volume: Volume, reason: StopReason, now: int) -> None:
         for task in filter(is_live, claimants(tx, volume)):
-            self._replace(tx, task, now)
+            self._replace(tx, task, reason, now)
 
-    def _replace(self, tx: Transaction, task: Task, now: int) -> None:
+    def _replace(self, tx: Transaction, task: Task, reason: StopReason, now: int) -> None:
         """Replace the task whatever its restart policy says, because the task has not ended by itself.
 
         For a sidecar, replace its group.
         """
         task = main_task_of(tx, task)
-        want(tx, task, TaskState.SHUTDOWN)
+        wait = stop(tx, task, reason, now)
         service = tx.service(task.service_id)
-        if (
-            service is not None
-            and task.main is None
-            and is_live(task)
-            and not any(map(holds_slot, neighbours(tx, task)))
-        ):
-            tx.create(successor(service, task, self._ids, now))
+        if wait is not None or service is None or task.main is not None or not is_live(task):
+            return
+        if not any(map(holds_slot, neighbours(tx, task))):
+            new = successor(service, task, self._ids, now)
+            tx.create(replace(new, replaces=new.replaces or task.id) if is_safe(tx, service) else new)
 
 
 def _release_waits_for(view: View, volume: Volume) -> bool:

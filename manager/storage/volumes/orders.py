@@ -84,7 +84,7 @@ def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
         return
     if volume.standby.run_id:
         yield from _copy_jobs(view, volume, volume.standby.run_id, volume.standby.place, VolumeJobKind.SEND_STANDBY)
-    if volume.backup.run_id:
+    if volume.backup.run_id and not volume.backup.waits_for:
         yield volume.node_id, _backup_job(view, volume)
 
 

@@ -26,12 +26,12 @@ from manager.queries.bindings import (
     bindings_of,
     can_bind,
     exclusive_volumes,
+    has_order_start_first,
     has_slot_volumes,
     leaves_with_drain,
     policy_of,
     present,
     size_of,
-    starts_first,
     users_of,
 )
 from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
@@ -267,7 +267,7 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
         return ["volumes do not stay with their tasks until all managers have this version of pyswarm"]
     found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
     found += _on_separate_copies(view, service)
-    if starts_first(view, service) and (names := exclusive_after_update(view, service)):
+    if has_order_start_first(view, service) and (names := exclusive_after_update(view, service)):
         found.append(
             f"updates stop the old task first, because two tasks would write to volume {names[0]}. If that is safe, "
             f"give the volume the label {SHARING}=all (never for a database)"
@@ -355,7 +355,7 @@ def _why_unbound(view: View, service: Service, mounted: Mounted) -> Iterator[str
             f"per replica, add {{{{.Task.Slot}}}} to its name; for one volume on one node, give it the label "
             f"{SHARING}=all (never for a database)"
         )
-    elif starts_first(view, service):
+    elif has_order_start_first(view, service):
         yield (
             f"volume {name} does not stay with its task, because the service starts new tasks first and the placement "
             "is prefer. Set the placement pin, or use the update order stop-first"

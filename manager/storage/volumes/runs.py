@@ -20,6 +20,7 @@ from core.model import (
 from core.settings.cron import DEFAULT_DEADLINE
 from core.settings.cron_times import Schedule
 from core.settings.retention import MAX_SNAPSHOTS
+from core.settings.stops import StopReason
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from core.units import parse_duration
 from manager.queries import members
@@ -28,9 +29,11 @@ from manager.queries.nodes import hostname_of, is_lost, is_usable, must_leave, n
 from manager.queries.tasks import is_live
 from manager.queries.teams import is_open_to
 from manager.state.store import Transaction, View, lookup
+from manager.stops.gate import why_users_must_stay
+from manager.stops.guards import Wait
 from manager.storage.volumes import advice, partners
 from manager.storage.volumes.homes import OTHER_COPY, is_missing
-from manager.storage.volumes.transfers import choose_node, is_busy, missing_feature, other_users, status_of
+from manager.storage.volumes.transfers import RECHECK, choose_node, is_busy, missing_feature, other_users, status_of
 
 FIRST_RETRY = 30 * SECOND
 """The delay (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
@@ -40,7 +43,6 @@ _REST_PER_PAUSE = 100
 _LONGEST_REST = 3600 * SECOND
 """After a failed run, the containers run for _REST_PER_PAUSE times its pause, up to this time (ns)."""
 _DEADLINE = parse_duration(DEFAULT_DEADLINE)
-_QUORUM_RECHECK = 5 * SECOND
 _SHORTEST_GRACE = 60 * SECOND
 _CLOCK_TOLERANCE = 60 * SECOND
 """A copy has its time from the home's clock. It counts for a scheduled time that is up to this much (ns) later."""
@@ -104,7 +106,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         if not _are_ready(view, others, _BACKUP):
             return replace(volume, backup=runs), None
         if why_backup_waits(view, volume):
-            return replace(volume, backup=runs), now + _QUORUM_RECHECK
+            return replace(volume, backup=runs), now + RECHECK
         # As a manual backup, the one after a restore displaces no scheduled ones, which the user may still want.
         is_manual = runs.follows_restore or any(other.backup.follows_restore for other in others)
         runs = replace(started(runs, ids(), now, is_manual=is_manual), partners=partners.names_of(others))
@@ -190,6 +192,11 @@ def why_backup_waits(view: View, volume: Volume) -> str:
     return members.why_volume_is_needed(view, volume) if members.backup_interrupts(volume) else ""
 
 
+def wait_before_stop(view: View, volume: Volume) -> Wait | None:
+    """Return what the volume's running backup waits for before it stops the tasks, also those of its partners."""
+    return why_users_must_stay(view, [volume, *_named(view, volume.backup.partners)], StopReason.BACKUP)
+
+
 def _why_no_stop(view: View, volume: Volume) -> str:
     """Return why the backup cannot stop all users of the volume. The bound tasks would then be stopped in vain."""
     home = view.node(volume.node_id)
@@ -228,7 +235,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         if not _are_ready(view, others, _STANDBY):
             return replace(volume, standby=runs), None
         if members.why_volume_is_needed(view, volume):
-            return replace(volume, standby=runs), now + _QUORUM_RECHECK
+            return replace(volume, standby=runs), now + RECHECK
         runs = started(runs, ids(), now)
         try:
             node = _standby_node(view, volume, others, plan)
@@ -279,7 +286,7 @@ def _last_standby_node(view: View, volumes: Sequence[Volume]) -> Node | None:
 
 
 def started(runs: VolumeRuns, run_id: str, now: int, *, is_manual: bool = False) -> VolumeRuns:
-    return replace(runs, run_id=run_id, started_at=now, has_stopped=False, is_manual=is_manual, release=0)
+    return replace(runs, run_id=run_id, started_at=now, has_stopped=False, waits_for="", is_manual=is_manual, release=0)
 
 
 def _enabled(runs: VolumeRuns, now: int) -> VolumeRuns:

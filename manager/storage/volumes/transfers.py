@@ -19,22 +19,27 @@ from core.model import (
     VolumeTransfer,
 )
 from core.model.volumes import INCOMING
+from core.settings.stops import StopReason
 from core.settings.volumes import HOMES, RSYNC
 from manager.queries import members
 from manager.queries.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
 from manager.queries.mounts import mounted_by
-from manager.queries.nodes import has_feature, hostname_of, is_usable, must_leave, name_of_node
+from manager.queries.nodes import has_feature, hostname_of, is_lost, is_silent, is_usable, name_of_node
 from manager.queries.tasks import example_task, is_dead, is_live
 from manager.queries.teams import is_open_to
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
+from manager.stops.gate import why_users_must_stay
+from manager.stops.guards import Wait
 from manager.storage.volumes import advice
 from manager.storage.volumes.homes import is_missing, next_generation
 
 CANCELLED = "it was cancelled"
 FAILURE_SHOWN = 3600 * SECOND
 """How long (ns) a failed move or restore counts as a problem."""
+RECHECK = 5 * SECOND
+"""The time (ns) between two checks of a copy that may not interrupt its tasks yet."""
 FIRST_RETRY = 10 * SECOND
 LONGEST_RETRY = 600 * SECOND
 """After a failure, a drain or a recovery tries again. The pause doubles from FIRST_RETRY up to this time (ns)."""
@@ -287,6 +292,8 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
     if step is TransferStep.STOPPING and not transfer.is_forced and (reason := _why_needed(tx, volumes)):
         fail(tx, transfer, reason, now)  # another member has failed during the copy
         return
+    if step is TransferStep.STOPPING and (is_silent(tx.node(transfer.to_node)) or wait_of(tx, transfer)):
+        return
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE
     for volume in volumes:
@@ -295,6 +302,15 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
         if own.step is TransferStep.COPYING and not own.is_move:
             own = _with_result(own, progress_of(tx, volume))
         tx.update(replace(arrived, transfer=replace(own, step=step, step_at=now)))
+
+
+def reason_to_stop(transfer: VolumeTransfer) -> StopReason:
+    return StopReason.VOLUME_MOVE if transfer.is_move else StopReason.VOLUME_RESTORE
+
+
+def wait_of(view: View, transfer: VolumeTransfer) -> Wait | None:
+    """Return what an active transfer has to wait for before it stops the tasks of its volumes."""
+    return why_users_must_stay(view, members_of(view, transfer), reason_to_stop(transfer))
 
 
 def _with_result(restore: VolumeTransfer, result: VolumeJobStatus) -> VolumeTransfer:
@@ -331,11 +347,11 @@ def protect_writes_of(tx: Transaction, service: Service, task: Task, now: int) -
 
 def _failure(view: View, volume: Volume, transfer: VolumeTransfer) -> str:
     target, home = view.node(transfer.to_node), view.node(volume.node_id)
-    if must_leave(target):
+    if is_lost(target) or (target is not None and target.spec.availability is Availability.DRAIN):
         return f"{name_of_node(view, transfer.to_node)} is down, drained or removed"
     if target is not None and target.spec.availability is Availability.PAUSE:
         return f"{hostname_of(target)} is paused, so the volume's tasks could not start there"
-    is_down = home is not None and home.status.state is NodeState.DOWN
+    is_down = home is not None and is_lost(home)
     if (home is None and transfer.is_move) or (is_down and not transfer.node_is_off):
         return f"{volume.hostname} {advice.obstacle_of(view, volume)}"
     is_for_drain = transfer.attempt and transfer.is_move

@@ -14,9 +14,9 @@ from core.settings.sidecars import SIDECAR_OF
 from core.settings.volumes import PLACEMENT, Policy
 from manager.queries.bindings import bindings_of, can_bind, own_slots
 from manager.queries.tasks import replicas_of
-from manager.routing import canary_checks
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
+from manager.trials import canary_checks
 from manager.workloads.autoscaler.decision import idle_loads
 
 

@@ -12,7 +12,8 @@ from core.settings.autoscale import READY_AFTER, Autoscale, Hold, Metric
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.clients import has_active_version, is_switching
-from manager.queries.tasks import is_live, is_running, replicas_of
+from manager.queries.conditions import RUNS, condition_of
+from manager.queries.tasks import counts_as_running, is_live, replicas_of
 from manager.routing.settings import router_service
 from manager.routing.traffic import Traffic
 from manager.state.store import Event, Transaction, View
@@ -126,7 +127,7 @@ class Autoscaler:
         """Return whether routers run, and all are connected. An idle router sends no reports."""
         router = router_service(view)
         tasks = view.tasks_of_service(router.id) if router is not None else ()
-        nodes = [view.node(task.node_id) for task in tasks if is_live(task) and is_running(view, task)]
+        nodes = [view.node(task.node_id) for task in tasks if condition_of(view, task) in RUNS]
         return bool(nodes) and all(
             node is not None and node.status.state is NodeState.READY and not self._is_suspect(node.id)
             for node in nodes
@@ -135,7 +136,7 @@ class Autoscaler:
 
 def _is_ready(view: View, task: Task, at: int) -> bool:
     """Return whether the task had been healthy for long enough at this time. A task runs only once it is healthy."""
-    return is_running(view, task) and task.meta.version != PENDING and task.meta.updated_at + READY_AFTER <= at
+    return counts_as_running(view, task) and task.meta.version != PENDING and task.meta.updated_at + READY_AFTER <= at
 
 
 def _reading(idle: Load, samples: Sequence[TaskLoad], rate: float | None, placed: int) -> Reading:

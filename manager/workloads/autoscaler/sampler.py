@@ -10,7 +10,7 @@ from core.logs import logger
 from core.settings.autoscale import Metric
 from core.settings.service import settings_of
 from core.transport.streams import Stream
-from manager.queries.tasks import is_live, is_running
+from manager.queries.conditions import RUNS, condition_of
 from manager.state.store import Commit, Store, View
 from manager.workloads.autoscaler.readings import PERIOD, NodeReport, Readings, TaskLoad, labelled_services
 from proto.streams_pb2 import StreamRequest
@@ -101,7 +101,7 @@ def _services_by_node(view: View) -> dict[str, set[str]]:
         settings = settings_of(service.spec).autoscale
         if settings is not None and settings.targets.keys() != {Metric.REQUESTS}:
             for task in view.tasks_of_service(service.id):
-                if is_live(task) and is_running(view, task):
+                if condition_of(view, task) in RUNS:
                     found.setdefault(task.node_id, set()).add(service.id)
     return found
 

@@ -11,7 +11,7 @@ from core.clock import SECOND
 from core.errors import NotFound
 from core.model import Task, TaskState, Volume
 from manager.control.filters import has_labels
-from manager.queries.tasks import is_running
+from manager.queries.tasks import counts_as_running
 from manager.state.store import View
 from pyswarm.common.durations import duration_in_words
 from pyswarm.common.http import json_response
@@ -65,7 +65,7 @@ def _state_of(view: View, task: Task, now: int) -> tuple[str, str]:
         return "created", "Created"
     if status.state is TaskState.STARTING:
         return "running", "Starting"
-    if is_running(view, task):
+    if counts_as_running(view, task):
         return "running", f"Up {duration_in_words((now - (status.started_at or status.timestamp)) / SECOND)}"
     if status.state in (TaskState.RUNNING, TaskState.ORPHANED):
         return "dead", "Unknown (its node is down)"

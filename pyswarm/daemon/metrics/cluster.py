@@ -12,6 +12,7 @@ from core.settings.labels import STACK
 from manager.control import TaskCounts
 from manager.networks.encryption_problems import unreachable_peers
 from manager.queries import members
+from manager.queries.conditions import serving_tasks
 from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import main_of
 from manager.queries.tasks import is_dead, is_wanted, newest
@@ -56,7 +57,7 @@ class LeaderCollector(Collector):
     def __init__(self, view: View, services: Iterable[tuple[Service, TaskCounts]]) -> None:
         self._services = [(service, _values(view, service, counts)) for service, counts in services]
         with_quorum = (service for service, _ in self._services if members.quorum_of(service))
-        self._members = [(service, len(members.healthy(view, service))) for service in with_quorum]
+        self._members = [(service, len(serving_tasks(view, service))) for service in with_quorum]
         self._nodes = [(node, hostname(view, node.id)) for node in view.nodes()]
         self._unreachable = {node.id: len(unreachable_peers(view, node)) for node in view.nodes() if node.tunnel}
 

@@ -21,7 +21,7 @@ async def test_both_commands_name_a_broken_route_and_exit_with_0(pyswarm: Pyswar
 
 async def test_canary_that_was_rolled_back_is_explained_with_its_errors(pyswarm: PyswarmCli, cluster: MemoryCluster):
     await pyswarm(*CREATE, "nginx")
-    message = f"rollback completed: {CANARY_FAILED}7 of 100 requests failed"
+    message = "rollback completed: because of the canary's errors: 7 of 100 requests failed"
     status = UpdateStatus(UpdateState.ROLLBACK_COMPLETED, completed_at=cluster.clock.now(), message=message)
     await cluster.write(lambda tx: tx.update(replace(tx.service_by_name("web"), update_status=status)))
     assert "ago, because 7 of 100 requests failed" in (await pyswarm("service", "explain", "web")).stdout

@@ -159,7 +159,7 @@ class CanaryRules:
             assert not settings.steps[-1] or served[True, False] + served[True, True] >= canary.MIN_REQUESTS
             assert not settings.steps[-1] or not served[True, True] or served[False, True], f"{new.id} has errors"
             self._outcomes["canary promoted"] += 1
-        elif CANARY_FAILED in message:
+        elif "because of the canary's errors" in message:
             assert served[True, True], f"{new.id} had no errors: {message}"
             self._outcomes["canary with errors"] += 1
         else:

@@ -29,7 +29,7 @@ from core.settings.volumes import BACKUP, BACKUP_MODE, MOVE_ON_DRAIN, PLACEMENT,
 from core.settings.volumes import STANDBY as STANDBY_LABEL
 from manager.control import secrets_and_configs
 from manager.control.validation import validate_service_spec
-from manager.orchestrator.ordered import ORDERED
+from manager.queries.update_order import ORDERED
 from manager.state.store import Transaction
 from manager.storage.volumes import commands
 from tests.support.cluster_sim import images

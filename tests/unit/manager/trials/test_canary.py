@@ -30,10 +30,10 @@ from core.model.traffic import RouteCounts
 from core.settings.canary import PREFIX, Canary
 from core.settings.routes import route_labels, valid_routes
 from core.settings.volumes import SHARING
-from manager.orchestrator.ordered import ORDERED
 from manager.orchestrator.update_details import failure_of
 from manager.orchestrator.update_status import state_of
 from manager.queries.ingress_network import create_ingress_network
+from manager.queries.update_order import ORDERED
 from manager.routing.traffic import ServiceTraffic
 from manager.trials.canary import tasks_for, too_many_aborts, too_many_errors
 from manager.trials.canary_checks import MAX_REPLICAS, check_canary, promote_service

@@ -35,7 +35,7 @@ from manager.diagnosis.risks import risks_of
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.notifications.causes import problems_in
-from manager.queries.clients import is_healthy
+from manager.queries.conditions import serves
 from manager.state.store.level import TooNew
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from tests.support.memory.releases import release_of, request_for, server, submit
@@ -359,7 +359,7 @@ def test_earlier_crash_of_a_member_is_no_error_when_its_node_is_lost(seconds: in
 def test_unhealthy_member_gets_no_clients_and_is_an_error_only_below_the_quorum():
     cluster = Members()
     cluster.set_health(1, False)
-    assert not is_healthy(cluster.store, cluster.member(1))
+    assert not serves(cluster.store, cluster.member(1))
     (finding,) = cluster.findings()
     assert (finding.code, finding.severity) == (Code.MEMBERS, Severity.WARNING)
     (problem,) = problems_in(cluster.store, [replace(finding, services=("db",))], cluster.now).by_key.values()

@@ -22,8 +22,8 @@ from tests.support.memory.small_cluster import SmallCluster
 class Shop(SmallCluster):
     """A cluster whose tasks behave as their images say. Tests advance it with `run`.
 
-    An image `m:N` completes after N seconds, and `fails:N` fails then. `slow:N` needs N seconds to start. Other images
-    run for ever.
+    An image `m:N` completes after N seconds, and `fails:N` fails then. `slow:N` needs N seconds to start. `missing:N`
+    cannot be pulled, and a task that waits for a stop needs N seconds to pull `large:N`. Other images run for ever.
     """
 
     def __init__(self, history: int = 5, changes_leader: bool = False) -> None:
@@ -63,7 +63,12 @@ class Shop(SmallCluster):
         kind, _, tag = image.partition(":")
         if task.desired_state >= TaskState.SHUTDOWN:
             self.report(task.id, TaskState.SHUTDOWN)
-        elif task.desired_state > TaskState.READY:
+        elif kind == "missing":
+            self.report(task.id, TaskState.REJECTED)
+        elif task.desired_state is TaskState.READY:
+            is_pulling = kind == "large" and self.now - task.meta.created_at < int(tag) * SECOND
+            self.report(task.id, TaskState.PREPARING if is_pulling else TaskState.READY)
+        else:
             if task.id not in self._since:
                 self._since[task.id] = self.now
                 self.started.append((task.service_name, image))

@@ -1,0 +1,163 @@
+"""Chooses between a switch, batches and stop-first by a service's settings. The first rule that applies decides."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from core.model import (
+    FailureAction,
+    PublishMode,
+    RunOptions,
+    Service,
+    ServiceMode,
+    ServiceSpec,
+    TaskState,
+    UpdateConfig,
+)
+from core.model.releases import UpdatePlan
+from core.settings import updates, volumes
+from core.settings.releases import Method, Revert
+from core.settings.service import settings_of
+from manager.control.releases.update_plan.changes import GroupChange
+from manager.orchestrator.update_status import is_unfinished
+from manager.queries.clients import is_switching
+from manager.queries.conditions import MAY_SERVE, condition_of
+from manager.queries.members import quorum_of
+from manager.queries.sidecars import is_sidecar
+from manager.queries.tasks import replaces_tasks, replicas_of
+from manager.queries.update_order import ORDERED, asks_to_start_first, is_ordered
+from manager.routing.ports import ports_of
+from manager.storage.volumes.problems import exclusive_after_update
+from manager.trials.canary_checks import shared_change
+from manager.trials.status import needs_canary
+
+_ORDER = "deploy.update_config.order"
+
+
+class _Rule(NamedTuple):
+    why: str
+    key: str = ""
+
+
+def method_for(change: GroupChange) -> UpdatePlan:
+    """Return how the service's tasks are replaced if the nodes have room."""
+    if not change.replaced or change.before is None:
+        return UpdatePlan()
+    if not change.release.is_rollback and needs_canary(change.view, change.before, change.service.spec):
+        return UpdatePlan(Method.CANARY, "it has canary settings", "x-canary")
+    if rule := next(_against_overlap(change), None):
+        return stop_first(change, *rule)
+    if rule := next(_against_switch(change, change.before), None):
+        return UpdatePlan(Method.BATCHES, *rule)
+    return UpdatePlan(Method.SWITCH, "its old and new tasks can run side by side", updates.SWITCH)
+
+
+def stop_first(change: GroupChange, why: str, key: str) -> UpdatePlan:
+    staying = len(change.old_tasks) - len(change.surplus) - len(change.replaced)
+    working = sum(condition_of(change.view, task) in MAY_SERVE for task in change.replaced)
+    at_a_time = 1 if is_ordered(change.service.spec) else _config(change).parallelism
+    others_serve = staying > 0 or 0 < at_a_time < working or quorum_of(change.service) > 0
+    return UpdatePlan(Method.STOP_FIRST, why, key, has_outage=not others_serve)
+
+
+def _config(change: GroupChange) -> UpdateConfig:
+    spec = change.service.spec
+    return (spec.rollback if change.release.is_rollback else spec.update) or UpdateConfig()
+
+
+def _against_overlap(change: GroupChange) -> Iterator[_Rule]:
+    view, service = change.view, change.service
+    if any(network.address for network in service.spec.task.networks):
+        yield _Rule("only one task can have its fixed address", "ipv4_address")
+    for member in change.services:
+        for name in exclusive_after_update(view, member):
+            yield _Rule(f"volume {name} allows one writer", volumes.SHARING)
+    if asks_to_start_first(view, service, change.release.is_rollback):
+        return
+    # The order is stop-first. The remaining rules say why start-first is not the service's default.
+    for member in change.services:
+        yield from _exclusive_needs(member.spec)
+    ports = settings_of(service.spec).ready.ports
+    if ports is None:
+        yield _Rule("its readiness is not checked", _ORDER)
+    if not ports:
+        yield _Rule("it names no port, so it may be a worker that must not run twice", "expose")
+    yield _Rule("its order is stop-first", "deploy.rollback_config.order" if change.release.is_rollback else _ORDER)
+
+
+def _exclusive_needs(spec: ServiceSpec) -> Iterator[_Rule]:
+    task = spec.task
+    options = task.container.run_options or RunOptions()
+    reserved = task.resources.reservations if task.resources else None
+    if _has_host_port(spec):
+        yield _Rule("only one task of a node can have its port in mode host", "ports")
+    if "host" in task.node_networks:
+        yield _Rule("it uses the host's network", "network_mode")
+    if options.devices or options.gpus or (reserved and reserved.generic):
+        yield _Rule("it uses a device", _ORDER)
+    if task.placement and task.placement.max_replicas:
+        yield _Rule("its tasks on a node are limited", "deploy.placement.max_replicas_per_node")
+    if is_ordered(spec):
+        yield _Rule("each of its ordered slots has one task", ORDERED)
+    for mount in task.container.mounts:
+        labels = mount.volume.labels if mount.volume else {}
+        is_shared = volumes.settings_of(labels).sharing is volumes.Sharing.ALL
+        if mount.source and not (mount.read_only or mount.files or is_shared):
+            yield _Rule(f"it can write to {mount.source}", _ORDER)
+
+
+def _against_switch(change: GroupChange, before: Service) -> Iterator[_Rule]:
+    yield from _by_kind_of_service(change)
+    yield from _by_update_settings(change)
+    yield from _by_old_tasks(change, before)
+
+
+def _by_kind_of_service(change: GroupChange) -> Iterator[_Rule]:
+    spec = change.service.spec
+    if spec.mode is ServiceMode.GLOBAL:
+        yield _Rule("it is global", "deploy.mode")
+    if len(change.services) > 1:
+        yield _Rule("it has sidecars")
+    if replicas_of(change.service) > updates.MAX_SWITCHED:
+        yield _Rule(f"it has more than {updates.MAX_SWITCHED} replicas", "deploy.replicas")
+    if is_ordered(spec):
+        yield _Rule("its slots are ordered", ORDERED)
+    if _has_host_port(spec):
+        yield _Rule("a port in mode host cannot be switched", "ports")
+    if settings_of(spec).canary is not None:
+        yield _Rule("it has canary settings, which do not apply to this update", "x-canary")
+
+
+def _by_update_settings(change: GroupChange) -> Iterator[_Rule]:
+    spec, options, config = change.service.spec, change.release.options, _config(change)
+    if options.revert == Revert.NEVER and not change.release.is_rollback:
+        yield _Rule("a failure is not reverted", "--rollback-on-failure")
+    if change.name in options.keep_paused or config.failure_action is FailureAction.CONTINUE:
+        yield _Rule("its failure action keeps the new version", "deploy.update_config.failure_action")
+    if config.max_failure_ratio:
+        yield _Rule("some of its tasks may fail", "deploy.update_config.max_failure_ratio")
+    if settings_of(spec).updates.switch:
+        return
+    if updates.SWITCH in spec.labels:
+        yield _Rule("its label turns the switch off", updates.SWITCH)
+    if not settings_of(spec).ready.ports:
+        yield _Rule("it names no port whose clients could switch", "expose")
+    yield _Rule("its file sets a parallelism or a delay", "deploy.update_config")
+
+
+def _by_old_tasks(change: GroupChange, before: Service) -> Iterator[_Rule]:
+    view, old, new = change.view, change.old_spec, change.service.spec
+    if is_sidecar(before):
+        yield _Rule("it has been a sidecar")
+    if is_unfinished(before) and not is_switching(before):
+        yield _Rule("an earlier update is unfinished")
+    running = [task for task in change.old_tasks.values() if task.status.state is TaskState.RUNNING]
+    if not running or any(replaces_tasks(task.spec, old.task) for task in running):
+        yield _Rule("it has no single running version that could be kept")
+    if shared := shared_change(view, old, new):
+        yield _Rule(f"a switch cannot {shared}")
+    if not replaces_tasks(old.task, new.task):
+        yield _Rule("its tasks only need another node or address")
+
+
+def _has_host_port(spec: ServiceSpec) -> bool:
+    return any(port.publish_mode is PublishMode.HOST for port in ports_of(spec))

@@ -1,0 +1,79 @@
+"""Gives each service of a release its plan."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from core.model import Placement, Release, ReleasedService, ServiceMode
+from core.model.releases import UpdatePlan
+from manager.control.releases.order import in_order
+from manager.control.releases.update_plan.changes import GroupChange, main_name
+from manager.control.releases.update_plan.methods import method_for
+from manager.control.releases.update_plan.room import fitted
+from manager.queries.constraints import matches, parse_constraints
+from manager.queries.nodes import name_of_node
+from manager.queries.releases import changed_services, unpacked
+from manager.queries.tasks import example_task
+from manager.scheduler.dry_run import Demand, why_no_node
+from manager.state.store import View
+
+
+def with_plans(view: View, release: Release) -> Release:
+    """Return the release with a plan for each service that it changes or restarts, in an order that has room."""
+    wanted = unpacked(release.specs).wanted
+    names = dict.fromkeys(main_name(wanted[item.name]) for item in changed_services(release) if item.name in wanted)
+    changes = [GroupChange(view, release, name) for name in names if name in wanted]
+    wished = {change: replace(method_for(change), unplaceable=_unplaceable(change)) for change in changes}
+    plans: dict[str, UpdatePlan] = {}
+    for change, plan in fitted(view, release, wished).items():
+        plans |= {member.name: _of_sidecar(change, plan) for member in change.members}
+        plans[change.name] = plan
+    release = replace(release, services=tuple(replace(item, plan=plans.get(item.name)) for item in release.services))
+    return _in_order_of_turns(view, release) if any(plan.follows for plan in plans.values()) else release
+
+
+def method_of(view: View, release: Release, member: ReleasedService) -> str:
+    """Return the method for a service that is about to get its spec. Below feature level 8, no plan is stored."""
+    if member.plan is not None:
+        return member.plan.method
+    spec = unpacked(release.specs).wanted[member.name]
+    if release.watch is None or main_name(spec) != member.name:
+        return ""
+    return method_for(GroupChange(view, release, member.name)).method
+
+
+def _of_sidecar(change: GroupChange, plan: UpdatePlan) -> UpdatePlan:
+    why = f"it is a sidecar of {change.name}" if plan.method else ""
+    return replace(plan, why=why, key="", unplaceable="")
+
+
+def _unplaceable(change: GroupChange) -> str:
+    """Return why no node could run one of the new tasks, whatever room the others leave; empty if there is none."""
+    view = change.view
+    demands = {(step.new.requirements, step.new.node_id): step.new for step in change.steps}
+    if change.service.spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
+        demands[change.requirements, ""] = Demand(example_task(change.service), change.requirements)
+    for demand in demands.values():
+        reason = why_no_node(view, demand)
+        if not reason:
+            continue
+        if demand.node_id:
+            reason = f"it needs {name_of_node(view, demand.node_id)}: {reason}"
+        return "; ".join([f"no node could run a new task of {change.name}: {reason}", *_unmet_constraints(change)])
+    return ""
+
+
+def _unmet_constraints(change: GroupChange) -> Iterator[str]:
+    for service in change.services:
+        for text in (service.spec.task.placement or Placement()).constraints:
+            constraint = parse_constraints((text,))
+            if not any(matches(constraint, node) for node in change.view.nodes()):
+                yield f"no node meets {text}"
+
+
+def _in_order_of_turns(view: View, release: Release) -> Release:
+    """Return the release with each service after those that it follows."""
+    changed = changed_services(release)
+    kept = [member for member in release.services if member not in changed]
+    changed = [replace(item, after=(*item.after, *item.plan.follows)) if item.plan else item for item in changed]
+    ordered = in_order(view, changed, unpacked(release.specs).wanted, is_ordered=True)
+    return replace(release, services=(*ordered, *kept))

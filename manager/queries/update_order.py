@@ -1,0 +1,87 @@
+"""Says whether a task's successor starts before or after the task's stop."""
+
+from core.levels import LEVEL_0_5, LEVEL_0_6
+from core.model import Service, ServiceMode, ServiceSpec, Silence, Task, UpdateOrder
+from core.settings.releases import Method
+from core.settings.service import settings_of
+from manager.queries.bindings import exclusive_volumes
+from manager.queries.clients import listens
+from manager.queries.paths import is_only_place
+from manager.queries.releases import has_mark, safe_release_of
+from manager.queries.sidecars import members_of, tasks_beside
+from manager.queries.tasks import replicas_of
+from manager.queries.waits import silence_endured_by
+from manager.state.store import View
+from manager.state.store.level import level_of
+
+ORDERED = "pyswarm.ordered"
+"""The service's label. Its value is `true` or `false`, in any case."""
+
+
+def is_ordered(spec: ServiceSpec) -> bool:
+    return spec.labels.get(ORDERED, "").lower() == "true" and spec.mode is ServiceMode.REPLICATED
+
+
+def is_safe(view: View, service: Service) -> bool:
+    """Return whether the service's tasks are stopped and replaced as the policy `safe` demands."""
+    return safe_release_of(view, service) is not None and level_of(view) >= LEVEL_0_6
+
+
+def starts_first(view: View, service: Service) -> bool:
+    """Return whether the service's settings start its new tasks beside the old ones."""
+    return asks_to_start_first(view, service) and not is_exclusive(view, service)
+
+
+def asks_to_start_first(view: View, service: Service, is_rollback: bool = False) -> bool:
+    """Return whether the order or the canary settings ask for it, or the label for a switch of a server."""
+    config = service.spec.rollback if is_rollback else service.spec.update
+    if config is not None and config.order is UpdateOrder.START_FIRST:
+        return True
+    settings = settings_of(service.spec)
+    if settings.canary is not None and not is_rollback:
+        return True
+    return service.release is not None and settings.updates.switch and listens(view, service)
+
+
+def is_exclusive(view: View, service: Service) -> bool:
+    """Return whether a volume for one writer or a fixed address allows only one task in a slot, whatever the order."""
+    if any(network.address for network in service.spec.task.networks):
+        return True
+    return any(exclusive_volumes(view, member) for member in members_of(view, service))
+
+
+def planned_order(view: View, service: Service) -> UpdateOrder | None:
+    """Return the order that the plan of a release gives the service's update; None if its settings decide."""
+    release = safe_release_of(view, service)
+    if release is None:
+        return None
+    member = next((item for item in release.services if item.name == service.spec.name), None)
+    if member is None or member.plan is None or not member.plan.method:
+        return None
+    stops_first = member.plan.method == Method.STOP_FIRST
+    if stops_first and member.plan.lacks_room:
+        return UpdateOrder.STOP_FIRST  # a revert has no more room
+    if not has_mark(release, service) or release.cause is not None:
+        return None
+    return UpdateOrder.STOP_FIRST if stops_first else UpdateOrder.START_FIRST
+
+
+def may_run_twice(view: View, service: Service, task: Task) -> bool:
+    """Return whether the task's slot may have a second running task on another node."""
+    if level_of(view) < LEVEL_0_5 or service.spec.mode is not ServiceMode.REPLICATED or is_ordered(service.spec):
+        return False
+    if silence_endured_by(view, task) is Silence.LONG:
+        return False
+    if any(network.address for network in task.spec.networks) or has_local_data(view, task):
+        return False
+    return replicas_of(service) > 1 or starts_first(view, service)
+
+
+def moves_start_first(view: View, service: Service, task: Task) -> bool:
+    """Return whether a planned move keeps the task until its replacement runs."""
+    return starts_first(view, service) and may_run_twice(view, service, task)
+
+
+def has_local_data(view: View, task: Task) -> bool:
+    """Return whether the task or one of its sidecars has a bound volume, or a path that only its node has."""
+    return any(member.volumes or is_only_place(view, member) for member in (task, *tasks_beside(view, task)))

@@ -1,0 +1,290 @@
+"""The guards of the gate. Each returns what the stop of a live task has to wait for, or None."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from itertools import islice
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.model import RestartCondition, Service, Task, TaskState, UpdateConfig
+from core.settings.labels import STACK
+from core.settings.stops import StopReason
+from manager.queries import members
+from manager.queries.bindings import stays_with_data
+from manager.queries.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
+from manager.queries.nodes import is_silent, must_leave
+from manager.queries.releases import is_being_released, services_of
+from manager.queries.sidecars import tasks_beside
+from manager.queries.tasks import (
+    awaits_stop_of,
+    example_task,
+    holds_slot,
+    is_dead,
+    is_dirty,
+    is_unplaceable,
+    is_wanted,
+    label_of,
+    neighbours,
+    replicas_of,
+    satisfies,
+    service_for,
+)
+from manager.queries.update_order import has_local_data, is_safe, may_run_twice, moves_start_first
+from manager.queries.waits import may_still_run, restart_condition, runs_to_its_end
+from manager.scheduler.verdicts import could_replace, fits_any_node
+from manager.state.store import Slot, View
+
+ROOM_WAIT = 5 * SECOND
+"""How long (ns) a new task may lack a node before old tasks have to make room."""
+_MOVES = (StopReason.DRAIN, StopReason.CONSTRAINT)
+
+
+class Awaited(Enum):
+    SUCCESSOR = auto()
+    OTHER_TASKS = auto()
+    QUORUM = auto()
+    JOB = auto()
+    RELEASE = auto()
+    NODE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    awaited: Awaited
+    text: str
+    """Why the task stays, such as `its successor is not ready yet`."""
+    check_at: int | None = None
+    """The time (ns) at which the wait may end without a change of the store."""
+
+
+class Stop(NamedTuple):
+    """A request to stop a task."""
+
+    view: View
+    service: Service
+    task: Task
+    reason: StopReason
+    now: int
+
+
+Guard = Callable[[Stop], Wait | None]
+
+
+def running_job(stop: Stop) -> Wait | None:
+    """Let a job or a migration finish."""
+    if may_still_run(stop.view, stop.task) and runs_to_its_end(stop.view, stop.task):
+        return _until_end_of(stop.view, stop.task)
+    return None
+
+
+def running_release(stop: Stop) -> Wait | None:
+    """Keep a task that a migration of its stack may need, or that would restart with an unproved spec."""
+    view, service, task = stop.view, stop.service, stop.task
+    if not is_being_released(view, service):
+        return None
+    for other in services_of(view, service.spec.labels[STACK]).values():
+        is_one_shot = other.release is not None and other.release.is_one_shot
+        for run in view.tasks_of_service(other.id) if is_one_shot else ():
+            if condition_of(view, run) in RUNS:
+                return _until_end_of(view, run)
+    # A successor without a node may wait for the move of its volume.
+    if is_dirty(view, task, service_for(service, task)) and not any(map(is_unplaceable, _successors(stop))):
+        return Wait(Awaited.RELEASE, f"a release is about to replace task {label_of(view, task)}")
+    return None
+
+
+def restart_in_place(stop: Stop) -> Wait | None:
+    """Keep a task whose node could not start it again."""
+    view, task = stop.view, stop.task
+    if not is_safe(view, stop.service):
+        return None
+    example = replace(example_task(service_for(stop.service, task)), slot=task.slot)
+    if could_replace(view, example, task):
+        return None
+    return Wait(Awaited.NODE, f"task {label_of(view, task)} could not start again on its node")
+
+
+def quorum(stop: Stop) -> Wait | None:
+    """Keep a member that the quorum needs, unless the user has forced the transfer of its volume."""
+    reason = members.why_needed(stop.view, stop.task)
+    if not reason:
+        return None
+    transfers = (volume.transfer for volume in members.volumes_of(stop.view, stop.service, stop.task.slot))
+    if any(transfer.is_active and transfer.is_forced for transfer in transfers if transfer):
+        return None
+    return Wait(Awaited.QUORUM, reason)
+
+
+def quorum_unless_repair(stop: Stop) -> Wait | None:
+    """Like `quorum`, but give up a member that has failed its check for so long that the update may be its repair."""
+    wait = quorum(stop)
+    if wait is None or not members.fails_health_check(stop.task):
+        return wait
+    deadline = members.end_of_recovery(stop.task)
+    return replace(wait, check_at=deadline) if stop.now < deadline else None
+
+
+def own_spec(stop: Stop) -> Wait | None:
+    """Judge an old task by its own constraints, as long as an update with new ones has to prove itself."""
+    view, service, task = stop.view, stop.service, stop.task
+    if not is_dirty(view, task, service_for(service, task)):
+        return None
+    if members.quorum_of(service):
+        return Wait(Awaited.RELEASE, "the update replaces the members in turn")
+    node = view.node(task.node_id)
+    if node is None or not satisfies(node, task.spec) or not is_being_released(view, service):
+        return None
+    # A global task has no successor on its node, so any task that serves with the new spec is the proof.
+    current = (other for other in view.tasks_of_service(service.id) if not is_dirty(view, other, service))
+    if not task.slot and any(serves(view, other) for other in current):
+        return None
+    return Wait(Awaited.RELEASE, "no task has taken over with the release's new constraints")
+
+
+def old_version(stop: Stop) -> Wait | None:
+    """Keep a new task of a switch if faults have taken all old ones. One on a silent node still counts."""
+    view = stop.view
+    if not stop.task.is_on_trial or not serves(view, stop.task):
+        return None
+    old = (task for task in view.tasks_of_service(stop.service.id) if not task.is_on_trial)
+    if any(condition_of(view, task) in MAY_SERVE and may_still_run(view, task) for task in old):
+        return None
+    return Wait(Awaited.OTHER_TASKS, "no task of the old version serves")
+
+
+def grace_period(stop: Stop) -> Wait | None:
+    """Keep a task while its silent node may return, unless an outdated one has a replacement anyway."""
+    view, task = stop.view, stop.task
+    if not may_still_run(view, task):
+        return None
+    if _overlaps(stop) and is_dirty(view, task, service_for(stop.service, task)):
+        return None
+    return Wait(Awaited.NODE, "its node may return")
+
+
+def local_data(stop: Stop) -> Wait | None:
+    """Keep a task with data that no other node has: while its node is down, or until a drain has moved the data."""
+    if stop.task.slot and stays_with_data(stop.view, stop.task):
+        return Wait(Awaited.NODE, "its data is on this node")
+    return None
+
+
+def successor(stop: Stop) -> Wait | None:
+    """Keep a task until its successor has come as far as it can: it serves, or is prepared and awaits this stop."""
+    if not _needs_successor(stop):
+        return None
+    successors = _successors(stop)
+    if any(group_serves(stop.view, other) for other in successors):
+        return None
+    waiting = [other for other in successors if awaits_stop_of(other, stop.task)]
+    if any(_is_prepared(stop, other) for other in waiting):
+        return None
+    if unplaceable := next(filter(is_unplaceable, successors), None):
+        return _without_node(stop, unplaceable)
+    if waiting:
+        return Wait(Awaited.SUCCESSOR, "its successor is being prepared, which includes the pull of its image")
+    return Wait(Awaited.SUCCESSOR, "its successor is not ready yet")
+
+
+def parallelism(stop: Stop) -> Wait | None:
+    """Let no more replicas be down than an update would."""
+    limit = _limit_of_down_slots(stop)
+    if limit and len(list(islice(_restarting_slots(stop), limit))) == limit:
+        return Wait(Awaited.OTHER_TASKS, f"other replicas are still starting, and the parallelism is {limit}")
+    return None
+
+
+def last_task(stop: Stop) -> Wait | None:
+    """Keep the last task that serves while another replica starts, unless the update takes all replicas at once."""
+    if not 0 < _limit_of_down_slots(stop) < replicas_of(stop.service):
+        return None
+    others = (task for task in stop.view.tasks_of_service(stop.service.id) if task.id != stop.task.id)
+    if any(serves(stop.view, task) for task in others) or not any(_restarting_slots(stop)):
+        return None
+    return Wait(Awaited.OTHER_TASKS, "it is the last task that serves, and another replica is still starting")
+
+
+def _until_end_of(view: View, task: Task) -> Wait:
+    return Wait(Awaited.JOB, f"task {label_of(view, task)} has to finish first")
+
+
+def _successors(stop: Stop) -> list[Task]:
+    return [other for other in neighbours(stop.view, stop.task) if other.id != stop.task.id and holds_slot(other)]
+
+
+def _overlaps(stop: Stop) -> bool:
+    return stop.task.is_leaving and may_run_twice(stop.view, stop.service, stop.task)
+
+
+def _needs_successor(stop: Stop) -> bool:
+    """Return whether the task may work, and is replaced by one that can be prepared or started meanwhile."""
+    view, service, task = stop.view, stop.service, stop.task
+    if task.status.state < TaskState.STARTING:
+        return False
+    if stop.reason is StopReason.REBALANCE or _overlaps(stop):
+        return True
+    if not may_still_run(view, task):
+        return False
+    if stop.reason not in _MOVES:
+        return is_safe(view, service)
+    if not task.slot or restart_condition(service) is RestartCondition.NONE or condition_of(view, task) not in RUNS:
+        return False
+    if stop.reason is StopReason.DRAIN and has_local_data(view, task):
+        return False
+    return is_safe(view, service) or moves_start_first(view, service, task)
+
+
+def _is_prepared(stop: Stop, task: Task) -> bool:
+    """Return whether nothing more can be done for a successor before the stop."""
+    view = stop.view
+    if task.status.state is TaskState.NEW and task.status.err and stop.task.addresses and not stop.service.error:
+        # It needs the old task's address before it gets a node, so only the nodes can be checked.
+        return could_replace(view, task, stop.task) or fits_any_node(view, task)
+    group = (task, *filter(is_wanted, tasks_beside(view, task)))
+    are_ready = all(member.status.state is TaskState.READY for member in group)
+    return are_ready and not must_leave(view.node(task.node_id))
+
+
+def _without_node(stop: Stop, unplaceable: Task) -> Wait | None:
+    """Return the wait for a successor that no node can take. A drain has announced that it does not wait for long."""
+    view = stop.view
+    wait = Wait(Awaited.SUCCESSOR, f"no node can take its successor: {unplaceable.status.err}")
+    if not stops_without_successor(view, stop.service, stop.reason):
+        return wait
+    deadline = (unplaceable.meta.created_at or stop.now) + ROOM_WAIT
+    if stop.now < deadline:
+        return replace(wait, check_at=deadline)
+    may_get_room = any(map(is_silent, view.nodes())) or is_being_released(view, stop.service)
+    return wait if may_get_room else None
+
+
+def stops_without_successor(view: View, service: Service, reason: StopReason) -> bool:
+    """Return whether a task is stopped for this reason even if no node can take its successor."""
+    return reason is StopReason.DRAIN or (reason is StopReason.CONSTRAINT and not is_safe(view, service))
+
+
+def _limit_of_down_slots(stop: Stop) -> int:
+    """Return how many slots may be down at a time; 0 if there is no limit, or if this stop takes no slot down."""
+    view = stop.view
+    if not stop.task.slot or not is_safe(view, stop.service) or not serves(view, stop.task):
+        return 0
+    if members.quorum_of(stop.service) or any(serves(view, other) for other in _successors(stop)):
+        return 0
+    return (stop.service.spec.update or UpdateConfig()).parallelism
+
+
+def _restarting_slots(stop: Stop) -> Iterator[Slot]:
+    for slot, tasks in stop.view.slots(stop.service.id).items():
+        if _is_restarting(stop.view, [task for task in tasks if task.is_on_trial == stop.task.is_on_trial]):
+            yield slot
+
+
+def _is_restarting(view: View, tasks: Sequence[Task]) -> bool:
+    """Return whether no task of a slot serves, but one is on its way. One that finds no node is not."""
+    if any(serves(view, task) for task in tasks):
+        return False
+    wanted = (task for task in tasks if is_wanted(task) and not is_unplaceable(task))
+    return any(
+        is_dead(task) or condition_of(view, task) in (Condition.STARTING, Condition.UNHEALTHY) for task in wanted
+    )

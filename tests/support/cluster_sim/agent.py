@@ -277,10 +277,7 @@ class SimAgent:
             if self._lacks_data(held.task):
                 self._end(held, "a secret or config was deleted")
                 return
-            self._world.network_rules.check_start(held.task)
-            self._world.volume_rules.check_start(self.volumes, held.task)
-            self.running[task_id] = held.task
-            self._world.volume_rules.write(self.volumes, held.task)
+            self._start_container(held.task)
         if step.call is Call.SHUTDOWN and held.status.state is TaskState.RUNNING:
             self._world.network_rules.check_stop(held.task)
         time = self._duration(held, step)
@@ -297,6 +294,12 @@ class SimAgent:
         except VolumeError as error:
             self._end(held, str(error))
         return False
+
+    def _start_container(self, task: Task) -> None:
+        self._world.network_rules.check_start(task)
+        self._world.volume_rules.check_start(self.volumes, task)
+        self.running[task.id] = task
+        self._world.volume_rules.write(self.volumes, task)
 
     def _stop_container(self, task_id: str) -> None:
         if (task := self.running.pop(task_id, None)) is not None:

@@ -1,0 +1,9 @@
+"""The simulation in which all features meet, under the release policy `safe`.
+
+A seed chooses a compose file (`project`), the room in the cluster and the kinds of `faults`. Then `developers` deploy
+good versions and `mistakes`, and `operators` change nodes and volumes. `run` runs one seed, and `__main__` many.
+
+The modules `*_rules` check what pyswarm promises its users. They use none of the product's predicates, only the
+`containers` that run, the `addresses` that nodes receive, the releases' records, the commands' `announcements` and a
+small model of the `room`.
+"""

@@ -1,0 +1,38 @@
+"""Runs a range of seeds, and lists the failing ones by rule. For a single seed, it prints the stories."""
+
+import argparse
+import gc
+import sys
+import time
+from collections import defaultdict
+
+from tests.support.cluster_sim.mixed.run import MixedSimulation
+
+
+def main() -> int:
+    seeds = _read_seeds()
+    gc.freeze()  # collections need not scan the imported modules
+    began_at = time.process_time()
+    lines: dict[str, list[str]] = defaultdict(list)
+    failed = set()
+    for seed in seeds:
+        for violation in MixedSimulation(seed).run().violations.values():
+            failed.add(seed)
+            story = f"\n{violation.story}" if len(seeds) == 1 else ""
+            lines[violation.rule].append(f"  seed {seed}: {violation.detail}{story}")
+    for rule, found in sorted(lines.items()):
+        print(f"{rule}: {len(found)}", *found, sep="\n")
+    seconds = (time.process_time() - began_at) / len(seeds)
+    print(f"{len(failed)} of {len(seeds)} seeds fail; {seconds:.2f} s of CPU time per seed")
+    return 1 if failed else 0
+
+
+def _read_seeds() -> range:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("seeds", help="a seed like 17, or a range like 0-1999")
+    first, _, last = parser.parse_args().seeds.partition("-")
+    return range(int(first), int(last or first) + 1)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

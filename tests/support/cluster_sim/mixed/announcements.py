@@ -1,0 +1,75 @@
+"""The outages that commands have announced. Only this module asks the product."""
+
+from core.model import Node, Release, ReleasedService, Task, Volume
+from core.settings.hazards import HazardCode
+from core.settings.volumes import BACKUP_MODE
+from manager.hazards.judge import hazards_of
+from manager.hazards.proposal import Proposal
+from manager.queries.releases import unpacked
+from tests.support.cluster_sim.mixed.room import suits
+from tests.support.cluster_sim.mixed.specs import is_current, stops_first
+from tests.support.cluster_sim.mixed.world import MixedWorld
+
+
+def release_announces_outage(release: Release, member: ReleasedService) -> bool:
+    """Return whether `plan` and `deploy` say that the service is down during its update."""
+    wanted, earlier = unpacked(release.specs)
+    specs = [found[member.name] for found in (wanted, earlier) if member.name in found]
+    return any(map(stops_first, specs)) and 1 in (member.replicas, *(spec.replicas for spec in specs))
+
+
+class Announcements:
+    def __init__(self, world: MixedWorld) -> None:
+        self._view = world.view
+        self._warnings: dict[str, list[tuple[HazardCode, str]]] = {}
+        """The warnings about the changes of each node, until these are undone."""
+
+    def warnings_about(self, node: Node) -> list[tuple[HazardCode, str]]:
+        """Return what `node update` prints before it gives the node its new spec."""
+        return [(hazard.code, hazard.message) for hazard in hazards_of(self._view, Proposal(updated_node=node))]
+
+    def record(self, node_id: str, warnings: list[tuple[HazardCode, str]]) -> None:
+        self._warnings.setdefault(node_id, []).extend(warnings)
+
+    def withdraw(self, node_id: str) -> None:
+        self._warnings.pop(node_id, None)
+
+    def has_final_stop(self, task: Task) -> bool:
+        """Return whether a command has said that the task stops without a successor."""
+        if suits(self._view.node(task.node_id), task.spec):
+            return False
+        # The warning about a second drain also covers the tasks that are still leaving the first node.
+        return any(self._warns(task, HazardCode.STOPPED, node_id) for node_id in self._warnings)
+
+    def has_second_copy(self, task: Task) -> bool:
+        return self._warns(task, HazardCode.SECOND_WRITER, task.node_id)
+
+    def restart_of(self, task: Task) -> str:
+        """Return the operation that has announced an outage until the task's successor runs; empty for none."""
+        if operation := self.volume_operation_of(task):
+            return operation
+        if self._is_in_announced_update(task):
+            return "a release"
+        return "a node's change" if self._warns(task, HazardCode.RESTARTED, task.node_id) else ""
+
+    def volume_operation_of(self, task: Task) -> str:
+        """Return the running operation that needs the task's volume at rest. The user has asked for that."""
+        for claim in task.volumes:
+            volume = self._view.get(Volume, claim.volume_id)
+            if volume.transfer is not None and volume.transfer.is_active:
+                return "a volume's move"
+            if volume.backup.run_id and volume.labels.get(BACKUP_MODE) == "stop":
+                return "a backup"
+        return ""
+
+    def _is_in_announced_update(self, task: Task) -> bool:
+        service = self._view.service(task.service_id)
+        if is_current(task, service):
+            return False
+        release = self._view.get(Release, service.release.id)
+        return any(
+            item.name == task.service_name and release_announces_outage(release, item) for item in release.services
+        )
+
+    def _warns(self, task: Task, code: HazardCode, node_id: str) -> bool:
+        return any(found is code and task.service_name in text for found, text in self._warnings.get(node_id, ()))

@@ -1,0 +1,140 @@
+"""A good release succeeds if it fits one task at a time, and a release's result is true.
+
+Visitors return to an older version only in a revert or rollback.
+"""
+
+from dataclasses import dataclass
+
+from core.model import Node, Release, Service, ServiceSpec, Task, TaskSpec, Volume
+from core.settings.releases import Action, Cause, State
+from manager.queries.releases import unpacked
+from manager.state.store import Commit, EventKind
+from tests.support.cluster_sim.mixed import room
+from tests.support.cluster_sim.mixed.addresses import Addresses
+from tests.support.cluster_sim.mixed.faults import Faults
+from tests.support.cluster_sim.mixed.specs import SIDECAR, WEB, can_work, label_of, version_of
+from tests.support.cluster_sim.mixed.world import MixedWorld
+
+
+@dataclass
+class _Attempt:
+    wanted: dict[str, ServiceSpec]
+    earlier: dict[str, ServiceSpec]
+    began_at: int
+    must_succeed: bool
+
+
+class ReleaseRules:
+    def __init__(self, world: MixedWorld, addresses: Addresses, faults: Faults) -> None:
+        self._world = world
+        self._story = world.story
+        self._addresses = addresses
+        self._faults = faults
+        self._attempts: dict[int, _Attempt] = {}
+        self._reached = 0
+        """All visitors have got this version, or a newer one."""
+        self._restored: set[int] = set()
+        """The versions that reverts and rollbacks have asked for since the last success."""
+        addresses.on_change.append(self._check_visitors)
+
+    def note(self, commit: Commit) -> None:
+        """Record the releases' states. Call this before the addresses change."""
+        for release in _with_new_state(commit):
+            cause = f": {release.cause.message}" if release.cause and release.state != State.REVERTED else ""
+            self._story.tell(f"release {release.number} is {release.state}{cause}")
+            self._story.outcomes[release.state] += 1
+            if release.number not in self._attempts:
+                self._begin(release)
+            earlier = self._attempts[release.number].earlier
+            if release.state in (State.REVERTING, State.REVERTED) and WEB in earlier:
+                self._restored.add(version_of(earlier[WEB].task))
+
+    def check(self, commit: Commit) -> None:
+        if self._attempts and any(_changes_room(item, old) for _, item, old in commit.events):
+            attempt = self._attempts[max(self._attempts)]
+            attempt.must_succeed &= room.fits_one_at_a_time(self._world, attempt.wanted.values())
+        for release in _with_new_state(commit):
+            self._check_state(release, self._attempts[release.number])
+
+    def check_refusal(self, specs: list[ServiceSpec], message: str) -> None:
+        """Check the refusal of a file without mistakes."""
+        if room.fits_one_at_a_time(self._world, specs) and not self._faults.did_harm_since(self._world.now):
+            self._story.fail("a good release that fits is refused", message)
+
+    def _begin(self, release: Release) -> None:
+        wanted, earlier = unpacked(release.specs)
+        is_good = all(map(can_work, wanted.values())) and room.fits_one_at_a_time(self._world, wanted.values())
+        self._attempts[release.number] = _Attempt(wanted, earlier, self._world.now, is_good)
+        if release.is_rollback and WEB in wanted:
+            self._restored.add(version_of(wanted[WEB].task))
+
+    def _check_state(self, release: Release, attempt: _Attempt) -> None:
+        if release.state in (State.REVERTING, State.REVERTED, State.FAILED):
+            self._check_failure(release, attempt)
+        if release.state == State.SUCCEEDED:
+            self._story.outcomes["required success"] += attempt.must_succeed
+            self._restored.clear()
+            self._check_versions(release, attempt.wanted)
+        elif release.state == State.REVERTED:
+            self._check_versions(release, attempt.earlier)
+
+    def _check_failure(self, release: Release, attempt: _Attempt) -> None:
+        cause = release.cause
+        if attempt.must_succeed and cause.code != Cause.CANCELLED and not self._faults.did_harm_since(attempt.began_at):
+            self._story.fail(f"a good release that fits has failed ({cause.code})", cause.message, cause.service)
+
+    def _check_versions(self, release: Release, specs: dict[str, ServiceSpec]) -> None:
+        rule = f"a service has the wrong version after '{release.state}'"
+        for member in release.services:
+            name = member.name
+            if member.spared or member.action == Action.SKIP or name not in specs:
+                continue
+            wanted = specs[name].task
+            if not _is_same(self._world.view.service_by_name(name).spec.task, wanted):
+                self._story.fail(rule, f"the spec of {name}, after release {release.number}", name)
+            for task in self._serving(name):
+                if not _is_same(task.spec, wanted) and not self._faults.affect(task.node_id):
+                    self._story.fail(rule, f"{label_of(task)} serves after release {release.number}", name)
+
+    def _serving(self, name: str) -> list[Task]:
+        if name != SIDECAR:
+            return self._addresses.tasks_of(name)
+        return [task for task in self._world.containers.of_service(name) if task.main.id in self._addresses.served[WEB]]
+
+    def _check_visitors(self, name: str, before: list[Task], after: list[Task]) -> None:
+        if name != WEB or not after:
+            return
+        oldest = min(after, key=lambda task: version_of(task.spec))
+        version = version_of(oldest.spec)
+        if version < self._reached and not self._may_return(oldest, before, after):
+            self._story.fail(
+                "visitors return to an older version", f"{label_of(oldest)} after version {self._reached}", WEB
+            )
+        self._reached = version
+
+    def _may_return(self, task: Task, before: list[Task], after: list[Task]) -> bool:
+        if version_of(task.spec) in self._restored or self._world.newest_release().state == State.REVERTING:
+            return True
+        # In an update in batches, an old task serves again when its node is back.
+        only_joins = {item.id for item in before} <= {item.id for item in after}
+        return only_joins and self._faults.affect(task.node_id)
+
+
+def _is_same(one: TaskSpec, other: TaskSpec) -> bool:
+    return (one.container.image, version_of(one)) == (other.container.image, version_of(other))
+
+
+def _with_new_state(commit: Commit) -> list[Release]:
+    events = [
+        event for event in commit.events if isinstance(event.object, Release) and event.kind is not EventKind.DELETE
+    ]
+    releases = [item for _, item, old in events if old is None or old.state != item.state]
+    return sorted(releases, key=lambda release: release.number)
+
+
+def _changes_room(item: object, old: object) -> bool:
+    if isinstance(old, Node):
+        return (item.spec, item.role) != (old.spec, old.role)
+    if isinstance(old, Service):
+        return item.spec.replicas != old.spec.replicas
+    return isinstance(old, Volume) and item.transfer != old.transfer

@@ -87,6 +87,11 @@ class Faults:
     def did_harm_since(self, time: int) -> bool:
         return any(fault.is_harmful and fault.end + _NOTICE >= time for fault in self._faults)
 
+    def had_long_stall(self, task: Task) -> bool:
+        """Return whether a grace period of the task's node has run out in the task's life."""
+        faults = (fault for fault in self._faults if fault.is_harmful and fault.node_id == task.node_id)
+        return any(task.meta.created_at <= fault.begin + GRACE_PERIOD * SECOND <= self._world.now for fault in faults)
+
     def affect(self, node_id: str) -> bool:
         """Return whether the node has a fault now, or has just had one."""
         return any(fault.node_id == node_id and fault.end + _NOTICE >= self._world.now for fault in self._faults)

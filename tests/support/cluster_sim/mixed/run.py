@@ -18,12 +18,14 @@ from tests.support.cluster_sim.mixed.project import Project
 from tests.support.cluster_sim.mixed.release_rules import ReleaseRules
 from tests.support.cluster_sim.mixed.serving_rules import ServingRules
 from tests.support.cluster_sim.mixed.specs import WEB
+from tests.support.cluster_sim.mixed.stall_rules import StallRules
 from tests.support.cluster_sim.mixed.story import Story
 from tests.support.cluster_sim.mixed.visitors import Visitors
 from tests.support.cluster_sim.mixed.world import MixedWorld
 from tests.support.cluster_sim.mixed.writer_rules import WriterRules
 
 _ROUNDS = 3
+_STALLS_IN_ROUND = 8
 _SPARE_CPUS = (0, 1, 1, 1, 1, 2, 12)
 _FAULTS = ((), (), ("change_leader",) * 5, faults.HARMLESS * 4, faults.HARMLESS + faults.HARMFUL * 2)
 _LONGEST_RELEASE = 30 * 60
@@ -33,11 +35,15 @@ _REFUSALS = (FailedPrecondition, InvalidArgument, NotFound, ServiceRefused, Stac
 
 
 class MixedSimulation:
+    """Each tenth seed has only good releases and many stalls, and each twentieth also has long stalls."""
+
     def __init__(self, seed: int) -> None:
+        self._has_only_stalls = seed % 10 == 9
+        self._has_long_stalls = seed % 20 == 19
         self._rng = rng = Random(seed)
         project = Project(rng)
         nodes = 4 if "store" in project.services else 3
-        spare = rng.choice(_SPARE_CPUS)
+        spare = max(_SPARE_CPUS) if self._has_only_stalls else rng.choice(_SPARE_CPUS)
         self._world = world = MixedWorld(rng, nodes, project.reserved_cpus + spare)
         self._story = world.story
         self._story.tell(f"{nodes} nodes with {spare} spare CPUs; {'; '.join(project.features)}")
@@ -49,6 +55,8 @@ class MixedSimulation:
         self._serving = ServingRules(world, self._addresses, announcements, self._faults)
         self._releases = ReleaseRules(world, self._addresses, self._faults)
         self._writers = WriterRules(world, announcements, self._faults)
+        if self._has_only_stalls:
+            StallRules(world, announcements, self._faults)
         Visitors(world, self._addresses)
         world.view.watch(self._read)
 
@@ -66,7 +74,10 @@ class MixedSimulation:
         self._deploy_first_version()
         actions = self._choose_actions()
         for _ in range(_ROUNDS):
-            self._run_round(actions)
+            if self._has_only_stalls:
+                self._run_round_of_stalls()
+            else:
+                self._run_round(actions)
         self._settle()
 
     def _read(self, commit: Commit) -> None:
@@ -106,6 +117,15 @@ class MixedSimulation:
             self._operators.restore_nodes()
         if rng.random() < 0.6:
             self._wait_for_release()
+
+    def _run_round_of_stalls(self) -> None:
+        rng = self._rng
+        names = ["stall", "stall", "stall_for_long" if self._has_long_stalls else "stall", "change_leader"]
+        self._wait_for_release()
+        self._act(self._developers.deploy)
+        for _ in range(_STALLS_IN_ROUND):
+            self._world.run(rng.expovariate(1 / rng.choice([2, 20])))
+            self._act(getattr(self._faults, rng.choice(names)))
 
     def _act(self, action: Callable[[], None]) -> None:
         try:

@@ -34,12 +34,14 @@ from manager.orchestrator import (
 from manager.orchestrator.rollout import OrderedRollout, Rollout
 from manager.queries import clients
 from manager.queries.tasks import is_live, successor
-from manager.routing import canary_status, servers, switch
+from manager.routing import servers
 from manager.scheduler import filters
 from manager.scheduler.node_info import NodeInfo
 from manager.state.store import Transaction, decode_entry, store, transaction
 from manager.stops import gate
 from manager.storage.volumes import homes, orders, placement, transfers
+from manager.trials import status as trial_status
+from manager.trials import switch
 from manager.workloads import jobs
 from tests.support.cluster_sim.disk import Disk
 from tests.support.cluster_sim.release_run import ReleaseSimulation
@@ -427,7 +429,7 @@ def test_simulation_with_releases_detects_broken_rule(
 
 
 def switches_before_tasks_are_ready(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(switch, "is_healthy", lambda view, task: is_live(task))
+    patch.setattr(switch, "serves", lambda view, task: is_live(task))
 
 
 def early_removals(patch: pytest.MonkeyPatch) -> None:
@@ -445,7 +447,7 @@ def reverts_restart_old_tasks(patch: pytest.MonkeyPatch) -> None:
             if task.is_on_trial or task.slot > 1:
                 gate.stop(tx, task, StopReason.NOT_NEEDED)
 
-    patch.setattr(canary_status, "stop_new_tasks", stop_all)
+    patch.setattr(trial_status, "stop_new_tasks", stop_all)
     patch.setattr("tests.support.cluster_sim.log_rules.LogRules._check_start_first", lambda self, events: None)
 
 

@@ -51,6 +51,7 @@ class SimAgent:
         self.silent_since = 0
         self.held: dict[str, HeldTask] = {}
         self.running: dict[str, Task] = {}
+        self.pulled: set[str] = set()
         self.data: set[str] = set()
         """Ids of the secrets and configs on the node."""
         self.lost: set[str] = set()

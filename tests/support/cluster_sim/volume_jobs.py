@@ -8,7 +8,6 @@ from core.clock import SECOND
 from core.model import BackupSnapshot, CopyKind, VolumeJob, VolumeJobKind, VolumeJobStatus
 from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings.volumes import BackupMode, settings_of
-from tests.support.cluster_sim import images
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import Copy, Marker, is_wanted
 
@@ -71,14 +70,15 @@ def _common_time(node: "VolumeAgent", job: VolumeJob) -> Generator[int, None, in
     return max(arrivals.values())
 
 
-def _pull(job: VolumeJob) -> None:
-    if any(item.image == images.MISSING for item in job.images):
+def _pull(node: "VolumeAgent", job: VolumeJob) -> None:
+    if any(item.image.startswith("missing:") for item in job.images):
         raise VolumeError("No such image")
+    node.agent.pulled.update(item.image for item in job.images)
 
 
 def _receive(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
     yield from _work(node)
-    _pull(job)
+    _pull(node, job)
     ready()
     while True:
         yield 3600 * SECOND
@@ -165,7 +165,7 @@ def _check_backup(node: "VolumeAgent", job: VolumeJob) -> Run:
 
 
 def _restore(node: "VolumeAgent", job: VolumeJob) -> Run:
-    _pull(job)
+    _pull(node, job)
     node.disk.copies.pop((job.name, INCOMING), None)
     yield from _work(node)
     if job.snapshot == STANDBY:

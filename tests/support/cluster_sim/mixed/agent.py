@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 class MixedAgent(SimAgent):
     def __init__(self, world: "MixedWorld", node_id: str, description: NodeDescription) -> None:
         super().__init__(world, node_id, description)
-        self.images: set[str] = set()
         self._containers = world.containers
         self._unreported: set[str] = set()
 
@@ -70,7 +69,7 @@ class MixedAgent(SimAgent):
         return super()._duration(held, step)
 
     def _pull_time(self, task: Task) -> int:
-        if task.spec.container.image in self.images:
+        if task.spec.container.image in self.pulled:
             return 0
         return self._seconds(10, 60) if image_of(task.spec) == Image.LARGE else self._seconds(0, 2)
 
@@ -106,8 +105,8 @@ class MixedAgent(SimAgent):
     def _note_pull(self, task: Task, error: str) -> None:
         if error:
             self._containers.tell(task, f"is rejected: {error}")
-        elif task.spec.container.image not in self.images:
-            self.images.add(task.spec.container.image)
+        elif task.spec.container.image not in self.pulled:
+            self.pulled.add(task.spec.container.image)
             self._containers.tell(task, "has got its image")
 
     def _set_status(self, held: HeldTask, status: TaskStatus) -> None:

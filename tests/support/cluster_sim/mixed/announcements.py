@@ -1,21 +1,13 @@
 """The outages that commands have announced. Only this module asks the product."""
 
-from core.model import Node, Release, ReleasedService, Task, Volume
+from core.model import Node, Release, Task, Volume
 from core.settings.hazards import HazardCode
 from core.settings.volumes import BACKUP_MODE
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
-from manager.queries.releases import unpacked
 from tests.support.cluster_sim.mixed.room import suits
-from tests.support.cluster_sim.mixed.specs import is_current, stops_first
+from tests.support.cluster_sim.mixed.specs import is_current
 from tests.support.cluster_sim.mixed.world import MixedWorld
-
-
-def release_announces_outage(release: Release, member: ReleasedService) -> bool:
-    """Return whether `plan` and `deploy` say that the service is down during its update."""
-    wanted, earlier = unpacked(release.specs)
-    specs = [found[member.name] for found in (wanted, earlier) if member.name in found]
-    return any(map(stops_first, specs)) and 1 in (member.replicas, *(spec.replicas for spec in specs))
 
 
 class Announcements:
@@ -63,13 +55,14 @@ class Announcements:
         return ""
 
     def _is_in_announced_update(self, task: Task) -> bool:
-        service = self._view.service(task.service_id)
-        if is_current(task, service):
-            return False
-        release = self._view.get(Release, service.release.id)
-        return any(
-            item.name == task.service_name and release_announces_outage(release, item) for item in release.services
-        )
+        """Return whether the plan of the release that has changed the task's service, or its sidecar, has an outage."""
+        for member in (task, *self._view.find(Task, "main", task.id)):
+            service = self._view.service(member.service_id)
+            release = self._view.get(Release, service.release.id)
+            plans = [item.plan for item in release.services if item.name == task.service_name and item.plan]
+            if not is_current(member, service) and any(plan.has_outage for plan in plans):
+                return True
+        return False
 
     def _warns(self, task: Task, code: HazardCode, node_id: str) -> bool:
         return any(found is code and task.service_name in text for found, text in self._warnings.get(node_id, ()))

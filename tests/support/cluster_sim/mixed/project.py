@@ -69,7 +69,8 @@ class Project:
         after = prerequisites({body["Name"]: body for body in bodies})
         wanted = tuple(WantedService(read_service_spec(body), tuple(after[body["Name"]])) for body in bodies)
         networks = tuple(map(read_network_spec, network_bodies(stack, STACK)[0]))
-        return ReleaseRequest(STACK, request_for().options, wanted, networks, prune=True)
+        without_order = tuple(f"{STACK}_{key}" for key in services if "update_config" not in services[key]["deploy"])
+        return ReleaseRequest(STACK, request_for(may_stop_first=without_order).options, wanted, networks, prune=True)
 
     def _add_web(self) -> None:
         web = self._add_server("web", self._rng.choice([1, 1, 1, 2, 2, 3]))

@@ -138,7 +138,7 @@ class ServingRules:
         detail = f"{label_of(task)} stops for {specs[0].container.image}"
         if not options:
             self._story.fail(f"no node could take the successor ({operation})", detail, task.service_name)
-        elif not any(spec.container.image in world.agents[node.id].images for node, spec in options):
+        elif not any(spec.container.image in world.agents[node.id].pulled for node, spec in options):
             problem = "does not exist" if image_of(specs[0]) == Image.MISSING else "was not pulled"
             self._story.fail(f"the successor's image {problem} ({operation})", detail, task.service_name)
         else:

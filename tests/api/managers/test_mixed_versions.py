@@ -25,6 +25,7 @@ from tests.support.waiting import wait_for
 pytestmark = pytest.mark.timeout(900)
 NEWER = {"Privileges": {"NoNewPrivileges": True}}
 """A container setting that the first release does not have."""
+OLDER_RELEASES = [pytest.param(release, marks=pytest.mark.nightly) for release in RELEASES[:-1]]
 
 
 @pytest.fixture(scope="module")
@@ -216,7 +217,7 @@ def homes(manager: Daemon) -> dict[str, str]:
     return {volume["Name"]: volume["NodeID"] for volume in manager.client.get("/pyswarm/volumes") if volume["NodeID"]}
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", [*OLDER_RELEASES, RELEASES[-1]], ids=str)
 def test_state_and_backup_of_a_release_are_read(tmp_path: Path, release: Release) -> None:
     backup = (str(tmp_path / "backup"), "--passphrase-file", "-")
     passphrase = "correct horse battery staple"

@@ -1,4 +1,4 @@
-"""Deployments and rollbacks between this version and 0.3.0, which has no releases."""
+"""Deployments and rollbacks between this version and released ones. Version 0.3.0 has no releases."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.lab.cluster import LONG_HEARTBEAT, fetch, ignoring_errors, new_hosts
 from tests.support.lab.shop import SERVE, Shop, script, web, with_migration
-from tests.support.servers.versions import RELEASE_0_3, unpack
+from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_5, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -80,3 +80,27 @@ def test_release_waits_for_its_migration_and_is_reverted_on_a_worker_of_the_earl
         assert "| broken" in shop.deploy(services("3", "echo broken; exit 1"), "--rollback-on-failure", exit_code=1)
         assert [release["State"] for release in shop.releases()] == ["reverted", "succeeded", "succeeded"]
         wait_for("the last good version serves", lambda: fetch(cluster.host("m1").address, 8080) == "2")
+
+
+@pytest.mark.parametrize("old_host", ["m1", "w1"])
+def test_server_and_database_are_updated_and_reverted_with_a_daemon_of_0_5(tmp_path: Path, old_host: str) -> None:
+    def deploy(version: str, text: str = SERVE, exit_code: int = 0) -> None:
+        on_worker = {"placement": {"constraints": ["node.role==worker"]}, "update_config": {"monitor": "2s"}}
+        services = {
+            "web": web(version, text, ports=["8080:80"], init=True, deploy=on_worker),
+            "db": web(version, ports=["8081:80"], volumes=["data:/data"], init=True, deploy=on_worker),
+        }
+        shop.write(services, volumes={"data": {}})
+        shop.run("plan", "--resolve-image=never", "shop", exit_code=2)
+        shop.run(*DEPLOY, exit_code=exit_code)
+
+    with new_hosts(managers=1, workers=1) as cluster:
+        cluster.start_daemon_from(unpack(RELEASE_0_5, tmp_path / "released"), old_host)
+        cluster.form_with_defaults()
+        shop = Shop(cluster, tmp_path)
+        address = cluster.host("m1").address
+        deploy("1")
+        deploy("2")
+        deploy("3", "exit 1", exit_code=1)
+        assert [release["State"] for release in shop.releases()] == ["reverted", "succeeded", "succeeded"]
+        wait_for("the last good version serves", lambda: fetch(address, 8080) == fetch(address, 8081) == "2")

@@ -12,7 +12,7 @@ from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.lab.cluster import SERVE, fetch
 from tests.support.lab.load import load_on
 from tests.support.servers.repositories import CREDENTIALS
-from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, THIS_VERSION, Release, unpack
+from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, THIS_VERSION, Release, unpack
 from tests.support.system.debian_machine import build_package, with_version
 from tests.support.system.new_machines import LOCK, Machines, laptop, machines
 from tests.support.waiting import wait_for
@@ -89,16 +89,17 @@ def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines,
     assert machines.all["m1"].run("docker", "ps", "-aq").stdout == ""
 
 
-def test_cluster_of_0_4_is_upgraded_at_the_addresses_that_its_client_has_stored(machines, laptop, tmp_path):
+@pytest.mark.parametrize(("release", "version"), [(RELEASE_0_4, "0.4.0.dev0"), (RELEASE_0_5, "0.5.0.dev0")], ids=str)
+def test_cluster_is_upgraded_at_the_addresses_that_its_client_has_stored(machines, laptop, tmp_path, release, version):
     add_machines(machines, "m1", "w1")
     own = laptop.program
-    laptop.program = released_client(RELEASE_0_4, tmp_path)
+    laptop.program = released_client(release, tmp_path)
     laptop.pyswarm("init", "--ssh", "root@m1")
     laptop.pyswarm("node", "add", "vagrant@w1")
     laptop.pyswarm("service", "create", *WEB, "--replicas", "2", "app", "sh", "-c", SERVE)
     laptop.program = own
     list_versions = ("node", "ls", "--format", "{{.PyswarmVersion}}")
-    assert laptop.pyswarm(*list_versions).lines == ["0.4.0.dev0"] * 2
+    assert laptop.pyswarm(*list_versions).lines == [version] * 2
     tasks = laptop.pyswarm("service", "ps", "-q", "web").lines
 
     print(laptop.pyswarm("node", "upgrade").stderr)

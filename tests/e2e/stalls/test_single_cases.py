@@ -1,4 +1,4 @@
-"""Single stalls and a drain with default settings: on three managers, and on two workers of version 0.4.0."""
+"""Single stalls and a drain with default settings: on three managers, and on two workers of a released version."""
 
 import time
 from collections import Counter
@@ -12,11 +12,12 @@ import pytest
 from tests.e2e.stalls.engine_log import Container, EngineLog, recording
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, script, steady_requests, web, with_migration
-from tests.support.servers.versions import RELEASE_0_4, unpack, version_in
+from tests.support.servers.versions import RELEASE_0_4, RELEASE_0_5, unpack, version_in
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
+RELEASED_WORKERS = {"workers_of_0_4": RELEASE_0_4, "workers_of_0_5": RELEASE_0_5}
 PORT = 8080
 STALL = 30
 """Seconds. This is longer than a single task waits for its node, and shorter than a migration or cron run waits."""
@@ -24,14 +25,14 @@ EARLIEST_REPLACEMENT = 18
 """A single task waits 20 s. Its node's last heartbeat can be a period older than the stall."""
 
 
-@pytest.fixture(scope="module", params=["managers", "released_workers"])
+@pytest.fixture(scope="module", params=["managers", *RELEASED_WORKERS])
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if request.param == "managers":
         with new_hosts(managers=3, workers=0) as cluster:
             cluster.form_with_defaults()
             yield cluster
         return
-    source = unpack(RELEASE_0_4, tmp_path_factory.mktemp("released"))
+    source = unpack(RELEASED_WORKERS[request.param], tmp_path_factory.mktemp("released"))
     with new_hosts(managers=1, workers=2) as cluster:
         cluster.start_daemon_from(source, "w1")
         cluster.start_daemon_from(source, "w2")
@@ -186,7 +187,7 @@ def test_drain_fails_no_request_of_a_start_first_service_with_one_replica(
     shop: Shop, engines: EngineLog, request: pytest.FixtureRequest
 ) -> None:
     service = site("sleep 3; " + cgi("sleep ${QUERY_STRING:-0}; echo; echo done"))
-    if request.node.callspec.params["nodes"] == "released_workers":
+    if request.node.callspec.params["nodes"] == "workers_of_0_4":
         service["stop_grace_period"] = "15s"  # these workers know no drain timeout
     shop.deploy({"web": service})
     drained = engines.wait_for("shop_web").host

@@ -23,7 +23,7 @@ from tests.e2e.upgrades.shop_stack import ShopStack
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.shop import steady_requests
 from tests.support.servers.receivers import Receiver, web_hook
-from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, unpack
+from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, Release, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -55,8 +55,9 @@ def check_test_message(admin: Command, receiver: Receiver) -> None:
     assert receiver.titles.count(TEST_MESSAGE) == before + 1
 
 
-def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
-    source = unpack(RELEASE_0_4, tmp_path / "released")
+@pytest.mark.parametrize("release", [pytest.param(RELEASE_0_4, marks=pytest.mark.nightly), RELEASE_0_5], ids=str)
+def test_state_and_backup_work_after_the_upgrade(tmp_path: Path, release: Release) -> None:
+    source = unpack(release, tmp_path / "released")
     with released_cluster(source, *KEEP_RELEASES) as cluster, web_hook(GATEWAY) as receiver:
         manager = cluster.host("m1")
         spare = cluster.host("w2")
@@ -65,7 +66,7 @@ def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
         old_ana = Command(spare, source, ANAS_SETTINGS)
         new_ana = Command(spare, variables=ANAS_SETTINGS)
 
-        # Version 0.4.0 writes the state, and the file with Ana's token.
+        # The released version writes the state, and the file with Ana's token.
         target = tmp_path / "nas"
         credentials = add_target(cluster, target, "_cluster", "shop_data")
         invitation = create_team(old_admin)
@@ -116,8 +117,9 @@ def test_state_and_backup_of_0_4_work_after_the_upgrade(tmp_path: Path) -> None:
 
 
 @pytest.mark.nightly
-def test_state_of_0_4_works_while_the_managers_have_different_versions(tmp_path: Path) -> None:
-    source = unpack(RELEASE_0_4, tmp_path / "released")
+@pytest.mark.parametrize("release", [RELEASE_0_4, RELEASE_0_5], ids=str)
+def test_state_works_while_the_managers_have_different_versions(tmp_path: Path, release: Release) -> None:
+    source = unpack(release, tmp_path / "released")
     with released_cluster(source, *KEEP_RELEASES, managers=3, workers=1) as cluster, web_hook(GATEWAY) as receiver:
         old_admin = Command(cluster.host("m1"), source)
         old_client = Command(cluster.host("w1"), source)
@@ -130,9 +132,9 @@ def test_state_of_0_4_works_while_the_managers_have_different_versions(tmp_path:
         wait_for("the problem is reported", lambda: PROBLEM in receiver.titles)
 
         def check_manager(name: str) -> None:
-            for client, release in ((old_client, 1), (new_client, 2)):
+            for client, number in ((old_client, 1), (new_client, 2)):
                 ana = through_gateway(client, token, cluster, name)
-                check_rollback(ana, release)
+                check_rollback(ana, number)
                 check_limits(ana)
             check_test_message(Command(cluster.host(name)), receiver)
 

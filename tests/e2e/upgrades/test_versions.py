@@ -14,23 +14,31 @@ from core.errors import PyswarmError
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.load import load_on
-from tests.support.servers.versions import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, Release, unpack
+from tests.support.servers.versions import (
+    RELEASE_0_1,
+    RELEASE_0_2,
+    RELEASE_0_3,
+    RELEASE_0_4,
+    RELEASE_0_5,
+    Release,
+    unpack,
+)
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 PORT = 8080
 REQUESTS = int(os.environ.get("ROLLING_REQUESTS", "1000"))
 """The smallest number of requests during the update."""
-OLDER = {"m1": RELEASE_0_1, "m2": RELEASE_0_2, "m3": RELEASE_0_3, "w1": RELEASE_0_1}
+OLDER = {"m1": RELEASE_0_1, "m2": RELEASE_0_2, "m3": RELEASE_0_3, "w1": RELEASE_0_1, "w2": RELEASE_0_4}
 """One cluster has all older versions, because each update takes a minute."""
-NEWEST = dict.fromkeys(OLDER, RELEASE_0_4)
+NEWEST = dict.fromkeys(("m1", "m2", "m3", "w1"), RELEASE_0_5)
 
 
 @pytest.fixture
 def released(tmp_path: Path, versions: dict[str, Release]) -> Iterator[Cluster]:
-    """Return a cluster of three managers and a worker that run `versions`."""
+    """Return a cluster of three managers and some workers that run `versions`."""
     sources = {release: unpack(release, tmp_path / release.commit) for release in set(versions.values())}
-    with new_hosts(managers=3, workers=1) as hosts:
+    with new_hosts(managers=3, workers=len(versions) - 3) as hosts:
         for name, release in versions.items():
             hosts.start_daemon_from(sources[release], name)
         hosts.form(*LONG_HEARTBEAT)

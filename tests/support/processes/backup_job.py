@@ -1,4 +1,4 @@
-"""Runs a job BACKUP with the code of version 0.3.0 or 0.4.0, which must be in PYTHONPATH.
+"""Runs a job BACKUP with the code of version 0.3.0, 0.4.0 or 0.5.0, which must be in PYTHONPATH.
 
 Usage: python -P backup_job.py FOLDER REPOSITORY MODE VOLUME_ID < CREDENTIALS
 
@@ -24,8 +24,9 @@ class Source:
         return self._folder
 
     @asynccontextmanager
-    async def paused(self, job):
-        yield SimpleNamespace(data=self._folder, at=time.time_ns())
+    async def paused(self, jobs):
+        copy = SimpleNamespace(data=self._folder, at=time.time_ns())
+        yield copy if isinstance(jobs, VolumeJob) else [copy]  # since 0.5.0, one pause can serve several jobs
 
 
 async def main(folder: str, repository: str, mode: str, volume_id: str) -> None:

@@ -29,6 +29,8 @@ class Requests:
     def __init__(self, address: str, port: int, host: str = "", path: str = "/") -> None:
         self.failures: list[str] = []
         self.bodies: Counter[str] = Counter()
+        self.sequence: list[str] = []
+        """The bodies in their order, without immediate repetitions."""
         self.last = ""
         """The body of the last response; empty after a failure."""
         self.stopped = threading.Event()
@@ -45,6 +47,8 @@ class Requests:
             try:
                 self.last = self.get()
                 self.bodies[self.last] += 1
+                if self.sequence[-1:] != [self.last]:
+                    self.sequence.append(self.last)
             except (OSError, HTTPException) as error:
                 self.last = ""
                 self.failures.append(repr(error))

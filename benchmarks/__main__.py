@@ -13,7 +13,7 @@ import sys
 import time
 from pathlib import Path
 
-from benchmarks.page import FigureError, render, with_headlines
+from benchmarks.page import FigureError, render, runs_in_section, with_headlines, with_section
 from benchmarks.report import report_progress
 
 PROJECT = Path(__file__).parents[1]
@@ -80,9 +80,21 @@ def run(name: str) -> None:
     report_progress(f"== {name}: {'FAILED' if done.returncode else 'done'} after {time.monotonic() - begin:.0f} s")
 
 
-def write_pages() -> None:
-    reports = {name: json.loads(file.read_text()) for name in RUNS if (file := RESULTS / f"{name}.json").exists()}
-    page, readme = render(TEMPLATE.read_text(), reports), PROJECT / "README.md"
+def renew_pages(section: str | None, resume: bool) -> None:
+    """Run the benchmarks of one section or of the whole page, and write their figures."""
+    template = TEMPLATE.read_text()
+    names = runs_in_section(template, section) if section else set(RUNS)
+    files = {name: RESULTS / f"{name}.json" for name in RUNS if name in names}
+    RESULTS.mkdir(exist_ok=True)
+    if not resume:
+        for file in files.values():
+            file.unlink(missing_ok=True)
+    for name, file in files.items():
+        if not file.exists():
+            run(name)
+    reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
+    page = with_section(PAGE.read_text(), template, section, reports) if section else render(template, reports)
+    readme = PROJECT / "README.md"
     readme.write_text(with_headlines(readme.read_text(), page))
     PAGE.write_text(page)
 
@@ -90,18 +102,13 @@ def write_pages() -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument("--resume", action="store_true", help="run only the benchmarks without results in .benchmarks/")
+    parser.add_argument("--section", metavar="HEADING", help="renew only this section, which must state its own date")
     options = parser.parse_args()
-    if missing := [package for program, package in PROGRAMS.items() if not shutil.which(program)]:
+    missing = [package for program, package in PROGRAMS.items() if not shutil.which(program)]
+    if missing and not options.section:  # a section needs only some of them
         sys.exit(f"programs are missing: run `apt install {' '.join(missing)}`")
-    RESULTS.mkdir(exist_ok=True)
-    if not options.resume:
-        for name in RUNS:
-            (RESULTS / f"{name}.json").unlink(missing_ok=True)
-    for name in RUNS:
-        if not (RESULTS / f"{name}.json").exists():
-            run(name)
     try:
-        write_pages()
+        renew_pages(options.section, options.resume)
     except FigureError as error:
         sys.exit(f"no page was changed: {error}")
 

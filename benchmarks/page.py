@@ -11,6 +11,7 @@ from typing import Any
 
 _PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
 _HEADLINES = re.compile(r"<!-- figures: begin -->.*?<!-- figures: end -->", re.DOTALL)
+_SECTION_START = re.compile(r"^(?=## )", re.MULTILINE)
 _LONGEST_MEASUREMENT = timedelta(hours=6)
 
 
@@ -22,6 +23,29 @@ def render(template: str, reports: Mapping[str, Any]) -> str:
     """Return the page. `reports` has the JSON that each run has printed."""
     about = _describe(reports)
     return _PLACEHOLDER.sub(lambda found: str(about.get(found[1]) or _figure(reports, found[1])), template)
+
+
+def runs_in_section(template: str, heading: str) -> set[str]:
+    """Return the runs whose figures a section has. Raises FigureError if the section cannot be renewed alone."""
+    section = _sections(template).get(heading)
+    if section is None:
+        raise FigureError(f"the template has no section {heading!r}")
+    if "{date}" not in section:
+        raise FigureError(f"the section {heading!r} would differ from the page's date: add {{date}} to its text")
+    return {path.partition(".")[0] for path in _PLACEHOLDER.findall(section) if "." in path}
+
+
+def with_section(page: str, template: str, heading: str, reports: Mapping[str, Any]) -> str:
+    """Return the page with one section renewed or added. The other sections keep their figures."""
+    templates = _sections(template)
+    sections = _sections(page)
+    sections[heading] = render(templates[heading], reports)
+    return "".join(sections.get(name, "") for name in templates)
+
+
+def _sections(text: str) -> dict[str, str]:
+    """Return the introduction and the sections, by their headings."""
+    return {section.partition("\n")[0].lstrip("# "): section for section in _SECTION_START.split(text)}
 
 
 def with_headlines(readme: str, page: str) -> str:

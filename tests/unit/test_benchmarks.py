@@ -9,7 +9,7 @@ import pytest
 
 import benchmarks
 from benchmarks.__main__ import PROJECT, RUNS, TEMPLATE
-from benchmarks.page import FigureError, render, rounded, with_headlines
+from benchmarks.page import FigureError, render, rounded, runs_in_section, with_headlines, with_section
 from benchmarks.raft import has_peer
 
 
@@ -53,6 +53,21 @@ def test_failed_measurement_gives_no_page() -> None:
 def test_results_of_another_day_or_machine_give_no_page(other) -> None:
     with pytest.raises(FigureError, match="different days or machines"):
         render("{raft.ms}", {"raft": report({"ms": 1}), "relay": report({}, **other)})
+
+
+@pytest.mark.parametrize("earlier", ["", "## Raft\n2026-01-01: 9 ms\n"])
+def test_one_section_is_renewed_or_added_and_the_others_stay(earlier: str) -> None:
+    template = "# Speed\n{date}\n## Raft\n{date}: {raft.ms} ms\n## Relay\n{relay.per_s}/s\n"
+    page = f"# Speed\n2026-01-01\n{earlier}## Relay\n7/s\n"
+    assert runs_in_section(template, "Raft") == {"raft"}
+    renewed = with_section(page, template, "Raft", {"raft": report({"ms": 2})})
+    assert renewed == "# Speed\n2026-01-01\n## Raft\n2027-01-05: 2 ms\n## Relay\n7/s\n"
+
+
+@pytest.mark.parametrize(("heading", "error"), [("Relay", "the page's date"), ("Raft", "no section")])
+def test_section_that_is_unknown_or_has_no_date_is_not_renewed_alone(heading: str, error: str) -> None:
+    with pytest.raises(FigureError, match=error):
+        runs_in_section("# Speed\n{date}\n## Relay\n{relay.per_s}/s\n", heading)
 
 
 def test_each_run_has_figures_in_the_template() -> None:

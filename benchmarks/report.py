@@ -7,7 +7,9 @@ import statistics
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 
 def report_progress(line: str) -> None:
@@ -30,10 +32,27 @@ def in_turns(ways: Mapping[str, Callable[[], float]], rounds: int, unit: str) ->
 
     Return a summary of each way, and the median of its ratios to the first way.
     """
-    found: dict[str, list[float]] = {name: [] for name in ways}
+    return _compare(_take_turns(ways, rounds), unit)
+
+
+def figures_in_turns(ways: Mapping[str, Callable[[], Mapping[str, float]]], rounds: int, unit: str) -> dict[str, Any]:
+    """Do the same as `in_turns` for ways that measure several figures at once. Return its result for each figure."""
+    by_figure: dict[str, dict[str, list[float]]] = {}
+    for way, turns in _take_turns(ways, rounds).items():
+        for figure in turns[0]:
+            by_figure.setdefault(figure, {})[way] = [turn[figure] for turn in turns]
+    return {figure: _compare(found, unit) for figure, found in by_figure.items()}
+
+
+def _take_turns(ways: Mapping[str, Callable[[], T]], rounds: int) -> dict[str, list[T]]:
+    found: dict[str, list[T]] = {name: [] for name in ways}
     for number in range(rounds):
         for name in ways if number % 2 else reversed(list(ways)):
             found[name].append(ways[name]())
+    return found
+
+
+def _compare(found: Mapping[str, Sequence[float]], unit: str) -> dict[str, Any]:
     first, *others = found
     ratios = {
         f"ratio: {name}": round(statistics.median(a / b for a, b in zip(found[name], found[first], strict=True)), 2)

@@ -32,6 +32,11 @@ def is_silent(node: Node | None) -> bool:
     return node is not None and node.status.silence is Silence.SHORT
 
 
+def may_return_soon(node: Node) -> bool:
+    """Return whether the node is silent, or has not connected to a new leader yet."""
+    return is_silent(node) or node.status.state is NodeState.UNKNOWN
+
+
 def is_lost(node: Node | None) -> bool:
     """Return whether the node was removed, or has been down for longer than the grace period."""
     return node is None or (node.status.state is NodeState.DOWN and not is_silent(node))

@@ -8,7 +8,7 @@ from itertools import count
 from typing import NamedTuple
 
 from core.model import Node, NodeState, Task
-from manager.queries.nodes import is_lost
+from manager.queries.nodes import may_return_soon
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import is_wanted
 from manager.scheduler.filters import Filter, explain, filters_for, objection_of
@@ -103,6 +103,6 @@ class DryRun:
 
 def _as_expected(node: Node) -> Node:
     """Return a node that is only silent or reconnecting as ready. A short stall must not decide a plan."""
-    if node.status.state is NodeState.READY or is_lost(node):
+    if not may_return_soon(node):
         return node
     return replace(node, status=replace(node.status, state=NodeState.READY))

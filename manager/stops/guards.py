@@ -13,7 +13,7 @@ from core.settings.stops import StopReason
 from manager.queries import members
 from manager.queries.bindings import stays_with_data
 from manager.queries.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
-from manager.queries.nodes import is_silent, must_leave
+from manager.queries.nodes import may_return_soon, must_leave
 from manager.queries.releases import is_being_released, services_of
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import (
@@ -37,6 +37,7 @@ from manager.state.store import Slot, View
 
 ROOM_WAIT = 5 * SECOND
 """How long (ns) a new task may lack a node before old tasks have to make room."""
+_EVICTIONS = (StopReason.RESOURCES, StopReason.ENCRYPTION)
 _MOVES = (StopReason.DRAIN, StopReason.CONSTRAINT)
 
 
@@ -72,7 +73,10 @@ Guard = Callable[[Stop], Wait | None]
 
 
 def running_job(stop: Stop) -> Wait | None:
-    """Let a job or a migration finish."""
+    """Let a job or a migration finish. Outside the policy `safe`, an eviction does not wait, as in Swarm."""
+    is_eviction = stop.reason in _EVICTIONS or (stop.reason is StopReason.CONSTRAINT and not stop.task.slot)
+    if is_eviction and not is_safe(stop.view, stop.service):
+        return None
     if may_still_run(stop.view, stop.task) and runs_to_its_end(stop.view, stop.task):
         return _until_end_of(stop.view, stop.task)
     return None
@@ -255,8 +259,15 @@ def _without_node(stop: Stop, unplaceable: Task) -> Wait | None:
     deadline = (unplaceable.meta.created_at or stop.now) + ROOM_WAIT
     if stop.now < deadline:
         return replace(wait, check_at=deadline)
-    may_get_room = any(map(is_silent, view.nodes())) or is_being_released(view, stop.service)
-    return wait if may_get_room else None
+    return wait if _may_get_node(stop, unplaceable) else None
+
+
+def _may_get_node(stop: Stop, task: Task) -> bool:
+    """Return whether a release or a returning node may soon make room, or the scheduler has yet to see some."""
+    view = stop.view
+    if is_being_released(view, stop.service) or any(map(may_return_soon, view.nodes())):
+        return True
+    return task.status.state is TaskState.PENDING and fits_any_node(view, task)
 
 
 def stops_without_successor(view: View, service: Service, reason: StopReason) -> bool:

@@ -24,6 +24,7 @@ PURE_MODULES = {
     "manager/control": "engine_checks explain filters kinds networks nodes objects references secrets_and_configs"
     " services spec_warnings superseding",
     "manager/control/releases": "*",
+    "manager/control/releases/update_plan": "*",
     "manager/control/validation": "*",
     "manager/diagnosis": "*",
     "manager/dispatcher": "assignments inbox info nodes reports silences",
@@ -36,18 +37,20 @@ PURE_MODULES = {
     "manager/queries": "bindings constraints encryption finding ingress_network last_servers lookup mounts nodes paths"
     " pressure waits"
     " releases clients data handover team_fields team_references team_refusal team_rules teams",
-    "manager/routing": "canary canary_checks canary_status claims fallbacks feed image ports router_commands"
-    " router_keeper router_state servers settings switch traffic",
+    "manager/routing": "claims fallbacks feed image ports router_commands"
+    " router_keeper router_state servers settings traffic",
     "manager/routing/certificates": "findings",
     "manager/routing/certificates/acme": "addresses failure validation",
     "manager/scheduler": "*",
     "manager/state": "controller_runner version_skew",
     "manager/state/store": "*",
+    "manager/stops": "*",
     "manager/storage": "*",
     "manager/storage/paths": "*",
     "manager/storage/volumes": "*",
     "manager/streams/logbroker": "order part",
     "manager/streams/watch": "history selector",
+    "manager/trials": "*",
     "manager/teams": "*",
     "manager/workloads": "cron cron_findings cron_runs job_checks jobs one_offs sidecars",
     "manager/workloads/autoscaler": "checks controller decision findings readings",

@@ -17,6 +17,8 @@ Under the policy `safe`, a release has a `watch`, and takes nothing away before 
 old tasks (`manager/trials/switch.py`), removals come last (`removals.py`), and a renamed service gets its routes and
 ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, and ends the watch.
 
+`update_plan/` decides how each service is updated, and `switches.py` begins, ends and undoes the switches.
+
 A restart raises `force_update` in the present specs, and its revert lowers it again (`restarts.py`). Other releases
 keep that counter, and look past restarts for the stack's earlier state.
 

@@ -8,12 +8,13 @@ from core.settings.releases import Method
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.update_plan.room import IN_BATCHES, reserves
 from manager.queries.clients import is_switching
-from manager.queries.nodes import is_silent
+from manager.queries.nodes import may_return_soon
 from manager.queries.releases import has_mark, services_of
 from manager.queries.tasks import is_live, is_unplaceable, is_wanted, was_placed
 from manager.queries.waits import may_still_run
 from manager.scheduler.dry_run import Demand, why_no_node
 from manager.scheduler.requirements import current_requirements
+from manager.scheduler.verdicts import fits_any_node
 from manager.state.store import Transaction, View
 from manager.stops.guards import ROOM_WAIT
 from manager.trials.status import promote, undo_trial
@@ -65,13 +66,14 @@ def _holds_room(view: View, service: Service) -> bool:
 
 def _lacks_room(view: View, release: Release, services: Mapping[str, Service], now: int) -> bool:
     tasks = [task for service in services.values() for task in view.tasks_of_service(service.id)]
-    if any(not is_wanted(task) and may_still_run(view, task) for task in tasks) or any(map(is_silent, view.nodes())):
+    is_stopping = any(not is_wanted(task) and may_still_run(view, task) for task in tasks)
+    if is_stopping or any(map(may_return_soon, view.nodes())):
         return False  # room may come back
     expected = {item.name for item in release.services if item.plan is None or not item.plan.unplaceable}
     for task in tasks:
         is_late = is_live(task) and is_unplaceable(task) and now >= (task.meta.created_at or now) + ROOM_WAIT
         if is_late and task.service_name in expected and has_mark(release, services[task.service_name]):
             demand = Demand(task, current_requirements(task, view), task.node_id)
-            if demand.needs_room and not why_no_node(view, demand):
+            if demand.needs_room and not why_no_node(view, demand) and not fits_any_node(view, task):
                 return True
     return False

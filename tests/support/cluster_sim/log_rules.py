@@ -158,6 +158,8 @@ class LogRules:
         still accepts tasks that reserve nothing.
         """
         holding = [task for task in self._store.tasks_of_node(node.id) if _holds_resources(task)]
+        replaced = {task.replaces for task in holding}  # these stop before their successors start
+        holding = [task for task in holding if task.id not in replaced]
         assert node.description is not None
         cpus = sum(
             task.spec.resources.reservations.nano_cpus

@@ -142,13 +142,15 @@ class StateRules:
     def slots_are_unique(self) -> None:
         """Check that each slot has at most one live task.
 
-        Two live tasks are allowed while a start-first update or a rebalance replaces a task.
+        Two live tasks are allowed while a start-first update or a rebalance replaces a task, or if one awaits the
+        stop of the other.
         """
         for service in self._cluster.store.services():
             for slot, tasks in self._cluster.store.slots(service.id).items():
                 assert sum(holds_slot(task) and task.is_on_trial for task in tasks) <= 1, f"{slot} has several canaries"
                 live = [task.id for task in tasks if holds_slot(task) and not task.is_on_trial]
-                most = 1 if (self._starts_first | self._moved).isdisjoint(live) else 2
+                is_prepared = any(holds_slot(task) and task.replaces in live for task in tasks)
+                most = 2 if is_prepared or not (self._starts_first | self._moved).isdisjoint(live) else 1
                 assert len(live) <= most, f"slot {slot} of {service.id} has {len(live)} live tasks"
 
     def ports_are_unique(self) -> None:

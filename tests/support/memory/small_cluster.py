@@ -115,6 +115,8 @@ class SmallCluster:
         try:
             result = decide(tx)
             changes = tx.changes()
+            if writer is Writer.MANAGERS:
+                _check_stops(tx.events_since(0))
         finally:
             tx.rollback()
         if changes:
@@ -278,3 +280,9 @@ def spec(
 
 def _lags(task: Task) -> bool:
     return TaskState.ASSIGNED <= task.status.state < min(task.desired_state, TaskState.SHUTDOWN)
+
+
+def _check_stops(events: Sequence[Event]) -> None:
+    for _, task, old in events:
+        if isinstance(old, Task) and old.desired_state < TaskState.SHUTDOWN <= task.desired_state:
+            assert task.stop_reason, f"task {task.id} was stopped without the gate"

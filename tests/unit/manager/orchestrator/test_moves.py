@@ -98,12 +98,15 @@ def test_drain_waits_for_a_silent_node_that_could_take_the_task():
 
 
 @pytest.mark.parametrize("spec", [replace(DRAINED, labels=IN_ZONE.labels), NodeSpec()], ids=["drain", "label"])
-def test_stop_first_task_is_replaced_as_soon_as_it_has_stopped(spec: NodeSpec):
+def test_stop_first_task_stops_between_the_preparation_and_the_start_of_its_replacement(spec: NodeSpec):
     site = in_zone("web:1", update=STOP_FIRST, labels={"pyswarm.update.switch": "false"})
     old = site.only("web")
     site.change_node(old.node_id, spec=spec)
     site.wait(8)
-    (new,) = site.wanted("web")
+    kept, new = site.wanted("web")
+    assert kept == old.id
+    site.report(new, TaskState.READY)
+    assert site.wanted("web") == [new]
     assert site.task(new).desired_state is TaskState.READY
     site.report(old.id, TaskState.SHUTDOWN)
     assert site.task(new).desired_state is TaskState.RUNNING

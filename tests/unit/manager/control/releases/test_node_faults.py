@@ -94,13 +94,13 @@ def test_bad_release_fails_after_few_tries_despite_new_leaders(kind: str, failur
     assert all(one != following for one, following in pairwise(site.failed_on))
 
 
-def test_stop_first_update_stops_no_further_task_while_a_retry_waits() -> None:
+def test_stop_first_update_stops_no_task_while_a_retry_waits() -> None:
     site = FaultySite(replace(FAILED_PULL, shortage=Shortage.DISK), faulty=2)
     slow = RestartPolicy(delay=30 * SECOND)
     site.deploy(with_task(KINDS["stop-first"]("web:1"), restart=slow))
     site.send(with_task(KINDS["stop-first"]("web:2"), restart=slow))
-    site.run(25)
-    assert (len(site.failed_on), site.running_images("web")) == (2, ["web:1"])
+    site.run(55)
+    assert (len(site.failed_on), site.running_images("web")) == (2, ["web:1", "web:1"])
     assert site.finish(2).state == State.SUCCEEDED
 
 

@@ -65,15 +65,16 @@ def test_group_with_a_sidecar_restarts_once():
     assert sorted(site.started) == [("shop_proxy", "proxy:1"), ("shop_web", "web:1")]
 
 
-def test_revert_of_a_deployment_that_supersedes_a_restart_keeps_the_old_tasks(site: Site):
+def test_revert_of_a_deployment_that_supersedes_a_restart_keeps_the_restarted_tasks(site: Site):
     old = site.serving("web")
     site.send(is_restart=True)
     site.run(5)
+    restarted = [task_id for task_id in site.serving("web") if task_id not in old]
     site.send(*specs("web:2")[:3])
     site.run(5)
     site.write(lambda tx: cancel_release(tx, "shop", "ann"))
     assert site.finish(3).state == State.REVERTED
-    assert site.serving("web") == old
+    assert site.serving("web") == restarted
     assert all(of_route for of_route, _ in site.seen)
 
 

@@ -301,14 +301,28 @@ def test_update_continues_in_batches_without_room_for_all():
     assert site.running_images("web") == NEW
 
 
-def test_second_deployment_keeps_the_proved_version_as_its_old_one(site: Site):
-    old_tasks = site.serving("web")
+def test_second_deployment_leaves_the_clients_where_they_are(site: Site):
+    site.send(web("web:2"))
+    site.run(5)
+    assert site.deploy(web("slow:9")).state == State.SUCCEEDED
+    assert versions_seen(site) == [OLD, NEW, ["slow:9"] * 3]
+
+
+def test_revert_of_a_second_deployment_returns_to_the_proved_version(site: Site):
     site.send(web("web:2"))
     site.run(5)
     assert site.deploy(web("fails:5")).state == State.REVERTED
-    assert versions_seen(site) == [OLD, NEW, OLD, ["fails:5"] * 3, ["fails:5"] * 2, OLD]
-    site.run(2)
-    assert (site.serving("web"), site.images()["web"]) == (old_tasks, "web:1")
+    assert versions_seen(site)[:5] == [OLD, NEW, ["fails:5"] * 3, ["fails:5"] * 2, NEW]
+    assert all(versions_seen(site))
+    assert (site.of_route(), site.images()["web"]) == (OLD, "web:1")
+
+
+def test_deployment_of_the_old_version_in_a_watch_only_switches_back(site: Site):
+    old_tasks = site.serving("web")
+    site.send(web("web:2"))
+    site.run(5)
+    assert site.deploy(web("web:1")).state == State.SUCCEEDED
+    assert (versions_seen(site), site.serving("web")) == ([OLD, NEW, OLD], old_tasks)
 
 
 def test_clients_return_to_the_old_task_while_the_new_one_is_lost():

@@ -63,6 +63,8 @@ async def nodes(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Nodes]:
     monkeypatch.setattr(sampler, "PERIOD", SECOND // 100)
     monkeypatch.setattr(sampler, "_RETRY", 0.01)
     made = Nodes()
+    for name in ("n1", "n2", "n3"):
+        await made.add_node(name)
     running = asyncio.create_task(sampler.UsageSampler(made.store, made.open, made.clock, made.readings).run())
     yield made
     running.cancel()

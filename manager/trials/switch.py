@@ -28,7 +28,7 @@ from manager.queries.clients import is_switching
 from manager.queries.conditions import serves
 from manager.queries.nodes import is_silent
 from manager.queries.releases import active_release, is_past_watch
-from manager.queries.tasks import is_dead, is_wanted, replaces_tasks, replicas_of
+from manager.queries.tasks import is_dead, is_wanted, neighbours, replaces_tasks, replicas_of
 from manager.queries.waits import may_still_run
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
@@ -104,8 +104,9 @@ def watch_end(view: View, service: Service) -> int:
 def _keep_number(tx: Transaction, service: Service, new_tasks: Sequence[Task], ids: IdSource, now: int) -> None:
     """Start or remove new tasks until there is one for each replica. They take the slots of the old tasks first."""
     needed = replicas_of(service)
-    healthy_first = sorted(new_tasks, key=lambda task: (not serves(tx, task), task.slot))
-    for task in healthy_first[needed:]:
+    slots = [neighbours(tx, task) for task in sorted(new_tasks, key=lambda task: task.slot)]
+    serving_first = sorted(slots, key=lambda tasks: not any(serves(tx, task) for task in tasks))
+    for task in chain.from_iterable(serving_first[needed:]):  # a leaving task would get another replacement
         stop(tx, task, StopReason.SCALED_DOWN, removes=True)
     used = {task.slot for task in tx.tasks_of_service(service.id) if is_wanted(task)}
     preferred = sorted(used - {task.slot for task in new_tasks})

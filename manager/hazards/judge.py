@@ -23,6 +23,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     services.restarts,
     services.unnamed_volumes,
     services.rebalances,
+    services.rebalanced_tasks,
     migrations.cancellation,
     migrations.removals,
     volumes.weaker_settings,

@@ -1,13 +1,14 @@
-"""Rules for nodes that are drained, relabelled or removed."""
+"""Rules for nodes that are drained, relabelled, promoted, demoted or removed."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from core.docker.images import engine_name, reference_of
 from core.model import Availability, Node, Service, Task
 from core.settings.hazards import HazardCode
 from core.settings.routes import is_router
-from core.words import shortened
-from manager.hazards.proposal import Hazard, Proposal
+from manager.hazards.departures import Departure, Fate, departures
+from manager.hazards.proposal import Hazard, Proposal, for_services, listed
 from manager.hazards.services import unmet_constraints
 from manager.images.usage import last_copies_on
 from manager.queries import members
@@ -15,32 +16,61 @@ from manager.queries.bindings import moves_on_drain, policy_of, users_of
 from manager.queries.data import unbound_data
 from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
-from manager.queries.tasks import example_task, holds_slot, is_live
-from manager.scheduler.verdicts import objections_on
+from manager.queries.tasks import holds_slot, is_live
 from manager.state.store import View
 from manager.storage.paths import advice
 from manager.storage.volumes.problems import homed_on
 
-_LONGEST_LIST = 300
-"""In bytes."""
+_WARNINGS = {
+    Fate.LACKS_NODE: (HazardCode.STOPPED, "no other node can take the tasks of {names}, so they stop"),
+    Fate.ENDS: (HazardCode.STOPPED, "the tasks of {names} on {host} stop, and are not replaced"),
+    Fate.INTERRUPTED: (HazardCode.RESTARTED, "down for a moment, while the tasks on {host} move: {names}"),
+    Fate.STAYS: (
+        HazardCode.LEFT_OVER,
+        "{host} no longer meets the constraints of {names}, but the tasks keep running there until another node can "
+        "take them",
+    ),
+    Fate.FINISHES: (HazardCode.LEFT_OVER, "the running tasks of {names} finish on {host} first"),
+    Fate.MOVES: (HazardCode.MOVED, "the tasks of {names} on {host} move to other nodes"),
+}
 
 
 def update(view: View, proposal: Proposal) -> Iterator[Hazard]:
     node = proposal.updated_node
     if node is None:
         return
+    leaving = departures(view, node)
     if node.spec.availability is Availability.DRAIN:
-        yield from of_drain(view, node)
-        return
-    for service, task in _tasks_on(view, node):
-        yield from unmet_constraints(view, service, task, node)
+        of_data = list(_data_of_drain(view, node))
+    else:
+        stopping = (item for item in leaving if item.fate not in (Fate.STAYS, Fate.FINISHES))
+        of_data = [hazard for item in stopping for hazard in unmet_constraints(view, item.service, item.task, node)]
+    yield from _with_departures(of_data, leaving, node)
 
 
 def of_drain(view: View, node: Node) -> Iterator[Hazard]:
-    """Yield what a drain means for the node's volumes and paths."""
+    """Yield what a drain would leave behind: the node's volumes and paths, and the tasks without another node."""
+    node = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
+    stranded = [item for item in departures(view, node) if item.fate is Fate.LACKS_NODE]
+    return _with_departures(list(_data_of_drain(view, node)), stranded, node)
+
+
+def _with_departures(of_data: Sequence[Hazard], leaving: Sequence[Departure], node: Node) -> Iterator[Hazard]:
+    """Yield the hazards about data, and then those about the tasks whose stop these do not name."""
+    yield from of_data
+    stopped = {hazard.service for hazard in of_data if hazard.code is HazardCode.STOPPED}
+    for fate, (code, text) in _WARNINGS.items():
+        names = {item.service.spec.name for item in leaving if item.fate is fate}
+        if code is HazardCode.STOPPED:
+            names -= stopped
+        yield from for_services(code, text.format(names=listed(names), host=hostname_of(node)), names)
+
+
+def _data_of_drain(view: View, node: Node) -> Iterator[Hazard]:
     for volume in sorted(homed_on(view, node.id), key=lambda volume: volume.spec.name):
         name = volume.spec.name
-        users = ", ".join(service.spec.name for service in users_of(view, name))
+        names = [service.spec.name for service in users_of(view, name)]
+        users = ", ".join(names)
         stays = f"volume {name} stays on {volume.hostname}"
         move = f"To move it, run `pyswarm volume move {name}`"
         if moves_on_drain(view, volume, node):
@@ -49,28 +79,15 @@ def of_drain(view: View, node: Node) -> Iterator[Hazard]:
         elif not users:
             yield Hazard(HazardCode.LEFT_OVER, f"{stays}; no service uses it. {move}")
         elif members.service_of(view, volume):
-            yield Hazard(HazardCode.STOPPED, f"{stays}, so {volume.service_name} has one member less. {move}")
+            message = f"{stays}, so {volume.service_name} has one member less. {move}"
+            yield from for_services(HazardCode.STOPPED, message, names)
         elif policy_of(view, volume.labels).waits:
-            yield Hazard(HazardCode.STOPPED, f"{stays}, so the tasks of {users} stop. {move}")
+            yield from for_services(HazardCode.STOPPED, f"{stays}, so the tasks of {users} stop. {move}", names)
         else:
             yield Hazard(HazardCode.SPLIT, f"{stays}, and tasks of {users} start elsewhere WITHOUT it")
     yield from (Hazard(HazardCode.STOPPED, text) for text in advice.of_drain(view, node))
     yield from _unbound_volumes(view, node)
-    yield from _without_other_node(view, node)
     yield from _running_twice(view, node)
-
-
-def _without_other_node(view: View, node: Node) -> Iterator[Hazard]:
-    """Yield a hazard about the services that no other node has room for. Those with data have their own."""
-    services = {service.spec.name: service for service, task in _tasks_on(view, node) if _only_moves(view, task)}
-    names = [name for name, service in services.items() if not _fits_elsewhere(view, service, node)]
-    if names:
-        yield Hazard(HazardCode.STOPPED, f"no other node can take the tasks of {_listed(names)}, so they stop")
-
-
-def _fits_elsewhere(view: View, service: Service, node: Node) -> bool:
-    task = example_task(service)
-    return any(not objections_on(view, task, other) for other in view.nodes() if other.id != node.id)
 
 
 def _running_twice(view: View, node: Node) -> Iterator[Hazard]:
@@ -78,7 +95,7 @@ def _running_twice(view: View, node: Node) -> Iterator[Hazard]:
     tasks = _tasks_on(view, node) if is_silent(node) else ()
     if names := {service.spec.name for service, task in tasks if holds_slot(task) and _only_moves(view, task)}:
         message = f"{hostname_of(node)} is down, and cannot stop its tasks: unless it is off, these then run twice"
-        yield Hazard(HazardCode.SECOND_WRITER, f"{message}: {_listed(list(names))}")
+        yield Hazard(HazardCode.SECOND_WRITER, f"{message}: {listed(names)}")
 
 
 def _only_moves(view: View, task: Task) -> bool:
@@ -98,20 +115,20 @@ def refusals_of_removal(view: View, node: Node, name: str) -> Iterator[Hazard]:
     if volumes := [volume.spec.name for volume in homed_on(view, node.id)]:
         yield Hazard(
             HazardCode.HIDDEN,
-            f"node {name} has the data of these volumes: {_listed(volumes)}",
+            f"node {name} has the data of these volumes: {listed(volumes)}",
             "Move, restore or forget them first, or add --force. If the node joins again, or has done so, the volumes "
             "then continue with their data",
         )
     if folders := advice.folders_on(view, node.id):
         yield Hazard(
             HazardCode.HIDDEN,
-            f"node {name} has the data of these folders: {_listed(folders)}",
+            f"node {name} has the data of these folders: {listed(folders)}",
             "Run `pyswarm path adopt` or `pyswarm path forget` first, or add --force",
         )
     if images := [engine_name(reference_of(image.spec)) for image in last_copies_on(view, node.id)]:
         yield Hazard(
             HazardCode.HIDDEN,
-            f"node {name} has the last copy of these images: {_listed(images)}",
+            f"node {name} has the last copy of these images: {listed(images)}",
             "Start it until `pyswarm image ls --all` shows another copy, push or deploy them again, or add --force",
         )
 
@@ -129,7 +146,3 @@ def _tasks_on(view: View, node: Node) -> Iterator[tuple[Service, Task]]:
     for task in filter(is_live, view.tasks_of_node(node.id)):
         if service := view.service(task.service_id):
             yield service, task
-
-
-def _listed(names: list[str]) -> str:
-    return shortened(", ".join(sorted(names)), _LONGEST_LIST)

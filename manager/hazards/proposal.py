@@ -1,13 +1,17 @@
 """The input and the result of the rules."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from core.model import BackupTarget, BackupTargetSpec, Node, Service, ServiceSpec, VolumeCommand
 from core.model.releases import Origin
 from core.settings.hazards import HazardCode
+from core.words import shortened
 from manager.state.store import View
+
+_LONGEST_LIST = 300
+"""In bytes."""
 
 
 class Hazard(NamedTuple):
@@ -16,7 +20,7 @@ class Hazard(NamedTuple):
     refusal: str = ""
     """Set if the command must not continue: a sentence that says how to override this."""
     service: str = ""
-    """The name of the service that a client can point to in its files, if any."""
+    """The name of the service that it concerns, if any. A message about several comes once for each."""
     volume: str = ""
 
 
@@ -44,12 +48,16 @@ class Proposal:
     removed: Sequence[str] = ()
     restarted: Sequence[str] = ()
     rebalanced: Sequence[str] = ()
+    starts_first: bool = False
+    """Whether the user has given --start-first to `service rebalance`."""
     promoted: Sequence[str] = ()
     """The services whose canary updates are completed."""
     cancelled_stack: str = ""
     """The stack whose running release is cancelled."""
     deployment: Deployment | None = None
     """Set if `specs` are all services in a stack's files."""
+    is_planned: bool = False
+    """Whether `specs` come with a release that has a plan, so that tasks stop only for a successor."""
     shares_data: bool = False
     """Whether the user has given --share-data, or rolls back to earlier specs."""
     volume_commands: Sequence[VolumeCommand] = ()
@@ -73,6 +81,14 @@ class Proposal:
 class ServiceChange(NamedTuple):
     old: Service | None
     new: Service
+
+
+def for_services(code: HazardCode, message: str, names: Iterable[str]) -> list[Hazard]:
+    return [Hazard(code, message, service=name) for name in sorted(names)]
+
+
+def listed(names: Iterable[str]) -> str:
+    return shortened(", ".join(sorted(names)), _LONGEST_LIST)
 
 
 def service_changes(view: View, proposal: Proposal) -> Iterator[ServiceChange]:

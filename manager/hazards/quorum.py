@@ -2,15 +2,15 @@
 
 from collections.abc import Iterator
 
-from core.model import Availability, Node, Volume, VolumeAction
+from core.model import Node, Volume, VolumeAction
 from core.settings.hazards import HazardCode
 from core.settings.quorum import LABEL
 from core.settings.service import settings_of
+from manager.hazards.departures import reasons_to_leave
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.services import restarted_services
 from manager.queries import members
 from manager.queries.conditions import serving_tasks
-from manager.queries.tasks import suits_group
 from manager.state.store import View
 
 _FORCE = "Wait until `pyswarm explain` shows the other members healthy, or add --force to `pyswarm node update`"
@@ -28,15 +28,9 @@ def nodes(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 def refusals_of_update(view: View, node: Node) -> Iterator[Hazard]:
     """Yield the needed members that the node's new spec would stop. The leader refuses this for all clients."""
-    old = view.node(node.id) or node
-    begins_drain = node.spec.availability is Availability.DRAIN and old.spec.availability is not Availability.DRAIN
-    for task in view.tasks_of_node(node.id):
-        service = view.service(task.service_id)
-        if service is None or not members.quorum_of(service):
-            continue
-        is_excluded = suits_group(view, old, service) and not suits_group(view, node, service)
-        if (begins_drain or is_excluded) and (reason := members.why_needed(view, task)):
-            yield Hazard(HazardCode.QUORUM, reason, _FORCE)
+    for task, _ in reasons_to_leave(view, node):
+        if reason := members.why_needed(view, task):
+            yield Hazard(HazardCode.QUORUM, reason, _FORCE, task.service_name)
 
 
 def waiting_updates(view: View, proposal: Proposal) -> Iterator[Hazard]:

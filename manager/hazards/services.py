@@ -8,16 +8,21 @@ from posixpath import normpath
 from core.model import Node, Service, ServiceMode, ServiceSpec, Task
 from core.settings.hazards import HazardCode, on_unnamed_volume
 from core.settings.paths import SHARED
+from core.settings.routes import is_router
+from core.settings.stops import StopReason
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
-from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
+from manager.hazards.proposal import Hazard, Proposal, for_services, listed, promotions, service_changes, services_named
 from manager.queries.bindings import has_order_start_first, size_of, users_of
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import is_sidecar, main_of, members_of
-from manager.queries.tasks import replaces_tasks, satisfies
+from manager.queries.tasks import may_have, replaces_tasks, satisfies
+from manager.queries.update_order import has_local_data, starts_first
 from manager.state.store import View
+from manager.stops.gate import why_must_stay
+from manager.stops.guards import Awaited
 from manager.storage.volumes import problems
 
 _LONGEST_LIST = 200
@@ -131,7 +136,8 @@ def removals(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 def _stop(view: View, service: Service, cause: str) -> Iterator[Hazard]:
     if mounts := _served(view, service, _running(view, service)):
-        yield Hazard(HazardCode.STOPPED, f"{service.spec.name} {cause}, and {_stops_serving(mounts)}")
+        name = service.spec.name
+        yield Hazard(HazardCode.STOPPED, f"{name} {cause}, and {_stops_serving(mounts)}", service=name)
 
 
 def _stops_serving(mounts: Sequence[DataMount]) -> str:
@@ -145,20 +151,26 @@ def excluded_homes(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if old is None or old.spec.task.placement == new.spec.task.placement:
             continue
         for task in _running(view, old):
-            if node := view.node(task.node_id):
-                yield from unmet_constraints(view, new, task, node)
+            node = view.node(task.node_id)
+            if node is not None and not satisfies(node, new.spec.task):
+                yield from unmet_constraints(view, new, task, node, proposal.is_planned and bool(task.slot))
 
 
-def unmet_constraints(view: View, service: Service, task: Task, node: Node) -> Iterator[Hazard]:
-    """Yield a hazard if the task must leave its data, because `node` does not suit `service`."""
-    if satisfies(node, service.spec.task):
-        return
+def unmet_constraints(
+    view: View, service: Service, task: Task, node: Node, awaits_successor: bool = False
+) -> Iterator[Hazard]:
+    """Yield a hazard for the data that a task leaves on a node that does not suit `service`."""
+    name = service.spec.name
+    code, effect = HazardCode.STOPPED, "stops"
+    if awaits_successor:
+        code, effect = HazardCode.LEFT_OVER, "runs only until another node can take it"
     for mount in _served(view, service, [task]):
         if mount.is_local:
             yield Hazard(
-                HazardCode.STOPPED,
-                f"{hostname_of(node)} no longer meets the constraints of {service.spec.name}, so its task there "
-                f"stops, but {mount} stays there until you move it",
+                code,
+                f"{hostname_of(node)} no longer meets the constraints of {name}, so its task there {effect}, but "
+                f"{mount} stays there until you move it",
+                service=name,
             )
 
 
@@ -232,6 +244,32 @@ def rebalances(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 advice = f"If each node's own will do, give the service the label {SHARED}={mount.target}"
             message = f"{service.spec.name} stays where it is: on another node, {mount} would lack its data. {advice}"
             yield Hazard(HazardCode.LEFT_OVER, message)
+
+
+def rebalanced_tasks(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield the migrations that a rebalance leaves alone, and the services that are down while their task moves."""
+    interrupted = []
+    for service in services_named(view, proposal.rebalanced):
+        name = service.spec.name
+        tasks = _running(view, service)
+        waits = filter(None, (why_must_stay(view, task, StopReason.REBALANCE) for task in tasks))
+        if job := next((wait for wait in waits if wait.awaited is Awaited.JOB), None):
+            yield Hazard(HazardCode.LEFT_OVER, f"{name} stays where it is: {job.text}", service=name)
+        elif len(tasks) == 1 and not proposal.starts_first and _may_move_stop_first(view, service, tasks[0]):
+            interrupted.append(name)
+    message = (
+        f"down for a moment, if the rebalance moves the only task: {listed(interrupted)}. If two tasks may run at the "
+        "same time, add --start-first"
+    )
+    yield from for_services(HazardCode.RESTARTED, message, interrupted)
+
+
+def _may_move_stop_first(view: View, service: Service, task: Task) -> bool:
+    if not task.slot or is_sidecar(service) or is_router(task) or starts_first(view, service):
+        return False
+    if has_local_data(view, task) or any(unbound_data(view, member) for member in members_of(view, service)):
+        return False
+    return any(may_have(view, node, service) for node in view.nodes() if node.id != task.node_id)
 
 
 def _running(view: View, service: Service) -> list[Task]:

@@ -41,7 +41,7 @@ class Plan:
 
     def with_hazards(self, hazards: Sequence[api.Hazard]) -> "Plan":
         is_harmful = any(hazard["Code"] not in _HARMLESS for hazard in hazards)
-        warnings = [hazard["Message"] for hazard in hazards]
+        warnings = dict.fromkeys(hazard["Message"] for hazard in hazards)
         return replace(self, notes=[*warnings, *self.notes], is_risky=self.is_risky or is_harmful)
 
     def show(self) -> View:

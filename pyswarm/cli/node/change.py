@@ -39,7 +39,7 @@ _DRAIN_TIMEOUT = 900.0
 @click.option(
     "--move-volumes", is_flag=True, help="With --availability drain: move the node's volumes to other nodes, and wait."
 )
-@click.option("--force", is_flag=True, help="Drain or relabel the node even if a service loses its quorum.")
+@click.option("--force", is_flag=True, help="Change the node even if a service loses its quorum.")
 @click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting until the volumes have moved.")
 @pass_waiting_client
 def update(

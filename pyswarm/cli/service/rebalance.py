@@ -57,7 +57,7 @@ def rebalance(
         wait_until_done(client, service, lambda _: RebalanceProgress(service), Console(quiet))
 
     ordered = services if len(services) == 1 else _largest_first(client, services)
-    check_change(client, {"Rebalanced": ordered}, print_once)
+    check_change(client, {"Rebalanced": ordered, "StartFirst": start_first}, print_once)
     errors = for_each(ordered, start)
     if not detach:
         errors += for_each(started, wait)

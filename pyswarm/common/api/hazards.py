@@ -54,6 +54,8 @@ class Proposal(ProposedChanges, total=False):
     """The changes, with their details and options."""
 
     Deployment: Deployment
+    Planned: bool
+    StartFirst: bool
     ShareData: bool
     NodeSpec: NodeSpec
     Force: bool

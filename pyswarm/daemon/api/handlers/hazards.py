@@ -20,7 +20,7 @@ async def judge(request: web.Request) -> web.Response:
     The body can have the new specs of `Services`, the names of `Removed`, `Restarted`, `Rebalanced` and `Promoted`
     services, a `CancelledStack`, an `UpdatedNode` with its `NodeSpec`, a `RemovedNode`, and `Volumes`, each with
     `Name`, `Action` and `Body`. Each hazard has a `Code` and a `Message`. If it has a `Refusal`, the client should not
-    make the change.
+    make the change. A message about several services comes once for each `Service`.
     """
     cluster = control(request)
     body = await read_body(request)

@@ -137,7 +137,8 @@ async def of_node(request: web.Request) -> web.Response:
     """Return in `Drain` what a drain of the node means for its volumes and for the paths that services mount."""
     view, _ = await control(request).read_state()
     node = lookup(view, Node, request.match_info["ref"])
-    return json_response(api.VolumeNotes(Drain=[hazard.message for hazard in of_drain(view, node)]))
+    messages = dict.fromkeys(hazard.message for hazard in of_drain(view, node))
+    return json_response(api.VolumeNotes(Drain=list(messages)))
 
 
 async def _respond_volume(request: web.Request, ref: str) -> web.Response:

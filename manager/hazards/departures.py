@@ -1,0 +1,134 @@
+"""Predicts what becomes of a node's tasks after a change of its spec. It asks the gate and the scheduler's dry run."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from enum import Enum, auto
+from typing import NamedTuple
+
+from core.model import Availability, Node, NodeState, RestartCondition, Service, Task, UpdateConfig
+from core.settings.routes import is_router
+from core.settings.stops import StopReason
+from manager.queries.bindings import group_bindings, moves_on_drain
+from manager.queries.conditions import serving_tasks
+from manager.queries.paths import is_only_place
+from manager.queries.sidecars import tasks_beside
+from manager.queries.tasks import in_order, is_live
+from manager.queries.update_order import is_safe, moves_start_first
+from manager.queries.waits import restart_condition
+from manager.scheduler.dry_run import Demand, DryRun
+from manager.scheduler.requirements import current_requirements
+from manager.scheduler.sidecars import joint_requirements
+from manager.state.store import View
+from manager.stops.gate import reason_to_leave, why_must_stay
+from manager.stops.guards import Awaited, stops_without_successor
+
+
+class Fate(Enum):
+    LACKS_NODE = auto()
+    """The task stops, and no node can take its successor."""
+    ENDS = auto()
+    """The task stops, and gets no successor."""
+    INTERRUPTED = auto()
+    """The task moves, and its service is down meanwhile."""
+    STAYS = auto()
+    """The task runs on, because no node can take its successor."""
+    FINISHES = auto()
+    MOVES = auto()
+
+
+class Departure(NamedTuple):
+    service: Service
+    task: Task
+    fate: Fate
+
+
+class _WithNode(View):
+    """The state of `view` in which one node has changed."""
+
+    def __init__(self, view: View, node: Node) -> None:
+        super().__init__(view._tables)
+        self._node = node
+
+    def node(self, node_id: str) -> Node | None:
+        return self._node if node_id == self._node.id else super().node(node_id)
+
+    def nodes(self) -> Iterable[Node]:
+        return [self._node if node.id == self._node.id else node for node in super().nodes()]
+
+
+def reasons_to_leave(view: View, node: Node) -> list[tuple[Task, StopReason]]:
+    """Return the main tasks that the node's new spec gives a new reason to leave."""
+    before = _settled(view, view.node(node.id) or node)
+    after = _settled(view, node)
+    found = []
+    for task in in_order(view.tasks_of_node(node.id)):
+        reason = reason_to_leave(after, task) if is_live(task) and task.main is None else None
+        if reason is not None and reason is not reason_to_leave(before, task):
+            found.append((task, reason))
+    return found
+
+
+def departures(view: View, node: Node) -> list[Departure]:
+    """Return what the node's new spec does to the tasks of users."""
+    leaving = [
+        (task, reason) for task, reason in reasons_to_leave(view, node) if not (is_router(task) or task.replaces)
+    ]
+    if not leaving:
+        return []
+    after = _settled(view, node)
+    run = DryRun(after)
+    found = []
+    for task, reason in leaving:
+        if service := view.service(task.service_id):
+            is_tied = _is_tied_to(view, service, task, node)
+            found.append(Departure(service, task, _fate(after, run, service, task, reason, is_tied)))
+    return found
+
+
+def _settled(view: View, node: Node) -> View:
+    """Return the state once the spec has taken effect: the role follows later, and constraints need a ready node."""
+    node = replace(node, role=node.spec.role)
+    if node.spec.availability is not Availability.DRAIN:
+        node = replace(node, status=replace(node.status, state=NodeState.READY))
+    return _WithNode(view, node)
+
+
+def _fate(view: View, run: DryRun, service: Service, task: Task, reason: StopReason, is_tied: bool) -> Fate:
+    wait = why_must_stay(view, task, reason)
+    if wait is not None and wait.awaited is Awaited.JOB:
+        return Fate.FINISHES
+    if not task.slot or restart_condition(service) is RestartCondition.NONE:
+        return Fate.ENDS
+    if is_tied or run.place(_successor(view, task)) is None:
+        stops = wait is None or stops_without_successor(view, service, reason)
+        return Fate.LACKS_NODE if stops else Fate.STAYS
+    if wait is not None and moves_start_first(view, service, task):
+        return Fate.MOVES
+    takes_turns = wait is not None and wait.awaited is Awaited.SUCCESSOR and is_safe(view, service)
+    return Fate.INTERRUPTED if _stops_all(view, service, task.node_id, takes_turns) else Fate.MOVES
+
+
+def _stops_all(view: View, service: Service, node_id: str, takes_turns: bool) -> bool:
+    """Return whether the node has all tasks that serve, and they stop at the same time."""
+    serving = serving_tasks(view, service)
+    if {task.node_id for task in serving} != {node_id}:
+        return False
+    return not (takes_turns and 0 < (service.spec.update or UpdateConfig()).parallelism < len(serving))
+
+
+def _is_tied_to(view: View, service: Service, task: Task, node: Node) -> bool:
+    """Return whether the task's successor needs data that stays on the node."""
+    if any(is_only_place(view, member) for member in _group(view, task)):
+        return True
+    bindings = group_bindings(view, service, task.slot) if task.slot else ()
+    volumes = [item.volume for item in bindings if item.volume and item.policy.waits and item.volume.node_id == node.id]
+    is_drained = node.spec.availability is Availability.DRAIN
+    return any(not (is_drained and moves_on_drain(view, volume, node)) for volume in volumes)
+
+
+def _successor(view: View, task: Task) -> Demand:
+    return Demand(task, joint_requirements([current_requirements(member, view) for member in _group(view, task)]))
+
+
+def _group(view: View, task: Task) -> list[Task]:
+    return [task, *filter(is_live, tasks_beside(view, task))]

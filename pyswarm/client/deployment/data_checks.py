@@ -32,6 +32,7 @@ def check_data(client: Client, desired: DesiredStack, options: DeployOptions, re
     proposal: api.Proposal = {
         "Services": [*with_placeholder_ids(desired.services), *desired.left_alone],
         "ShareData": options.share_data,
+        "Planned": options.has_plans,
         "Deployment": {
             "Stack": desired.name,
             "Safe": options.is_safe,

@@ -18,13 +18,14 @@ from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
-from pyswarm.client.deployment.side_effects import restarted, warn_of_edits, warn_of_moves, warn_of_side_effects
+from pyswarm.client.deployment.side_effects import new_plans, warn_of_data, warn_of_deployment
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.images.upload import across_managers
-from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
+from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.client.retry import across_restarts
+from pyswarm.client.texts.plans import plan_lines
 from pyswarm.client.texts.releases import changed_services, heading, not_deployed, ttl_note
 from pyswarm.client.workloads import is_cron_job
 from pyswarm.common import api
@@ -42,13 +43,13 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     )
     _warn_of_rights(desired, before, reporter)
     warn_of_overwrites(client, desired, before, options, reporter)
-    networks = network_names(client) if before else {}
-    replaced = restarted(client, desired, before, networks)
-    warn_of_edits(client, desired, replaced, options, reporter)
-    warn_of_side_effects(client, desired, replaced, (), reporter)
-    if options.is_safe:
-        warn_of_moves(desired, before, networks, reporter)
-    response = options.has_releases and try_release(client, desired, headers, options, reporter)
+    tried = None
+    if options.has_plans:
+        tried = try_release(client, desired, headers, options, reporter, is_dry_run=True, intent="deploy")
+    warn_of_deployment(client, desired, before, new_plans(tried, options), options, reporter)
+    _warn_of_removals(tried, reporter)
+    is_release = tried is not None if options.has_plans else options.has_releases
+    response = try_release(client, desired, headers, options, reporter) if is_release else None
     if not response:
         deploy_directly(client, desired, before, headers, hints, options, reporter)
         return
@@ -64,9 +65,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
             lines.append(not_deployed(stack, bool(before)))
         raise OperationFailed("\n".join(lines) + hints) from None
     if options.wait:  # only a container shows its image's volumes
-        warn_of_side_effects(
-            client, desired, (), [spec for spec in desired.services if spec["Name"] not in before], reporter
-        )
+        warn_of_data(client, [spec for spec in desired.services if spec["Name"] not in before], set(), reporter)
     if any(map(is_cron_job, desired.services)):
         report_schedules(objects_of(client, "services", stack), reporter)
 
@@ -98,15 +97,21 @@ def _report_changes(
         reporter.info(f"{'Creating' if item['Action'] == Action.CREATE else 'Updating'} {item['Kind']} {item['Name']}")
     changed = (before[item["Name"]]["Spec"] for item in entries if item["Name"] in before)
     report_removed_routes(changed, desired.services, reporter)
-    for text in early_removals(release):
-        reporter.warn(text)
+    _warn_of_removals(response, reporter)
     if options.is_safe:
         reporter.info(heading(release) if release else "No changes.")
+        for line in plan_lines(release):
+            reporter.info(line)
         return
     for name in sorted(item["Name"] for item in entries if item["Action"] == Action.REMOVE):
         reporter.info(f"Removing service {name}")
     for (service,) in independent_groups(desired.services, 1):
         reporter.info(description(service, before.get(service["Name"])))
+
+
+def _warn_of_removals(response: api.ReleaseResult | None, reporter: Reporter) -> None:
+    for text in early_removals(response.get("Release") if response else None):
+        reporter.warn_once(text)
 
 
 def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, api.Service], reporter: Reporter) -> None:

@@ -6,19 +6,15 @@ from core.settings import quorum, ready, updates
 from core.settings.routes import valid_routes
 from pyswarm.client.deployment.port_order import published_ports
 from pyswarm.client.deployment.safe_defaults import START_FIRST, STOP_FIRST, has_dependents, obstacles
+from pyswarm.client.texts.plans import reason_for
 from pyswarm.common import api
 
 Specs = Mapping[str, api.ServiceSpec]
 
 
-def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.Task]) -> str:
-    """Return why clients notice the replacement of the running `tasks`, and what avoids it; empty if they do not."""
-    if ready.START_PERIOD not in spec["Labels"]:
-        return ""  # the policy is not `safe`
-    if quorum.LABEL in spec["Labels"]:
-        return ""  # the other members serve
+def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.Task], plan: api.UpdatePlan) -> str:
+    """Describe the outage in the replacement of the running `tasks`, and what avoids it; empty without clients."""
     name = spec["Name"]
-    update = spec.get("UpdateConfig") or {}
     ports = ready.valid_settings(spec["Labels"]).ports
     opened = sorted({port for task in tasks for port in task["Status"].get("Readiness", {}).get("OpenPorts", ())})
     if _may_listen_unseen(spec, tasks):
@@ -26,12 +22,12 @@ def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.T
             f"! {name} is down while it restarts, this once: its tasks are from before the policy `safe`, and have not "
             "reported their ports. If it listens on one, name it under `expose`"
         )
-    if not (ports or opened or _addresses(spec)) or _starts_first(spec):
+    if not (ports or opened or _addresses(spec)):
         return ""
-    if 0 < update.get("Parallelism", 1) < len(tasks):
-        return ""
+    if plan.get("LacksRoom"):
+        return _announcement(spec, [f"{plan['Why']}. Add a node, or lower `{plan['Key']}`"])
     reasons = obstacles(spec, specs)
-    if update.get("Order") == STOP_FIRST:
+    if (spec.get("UpdateConfig") or {}).get("Order") == STOP_FIRST:
         reasons.append("its `update_config` has the order stop-first")
     if ports is None:
         reasons.append(f"its readiness is not checked. Set `order: {START_FIRST}`, and add a health check")
@@ -40,6 +36,22 @@ def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.T
         if not reasons:
             return f"! {name} listens, but names no port, so its clients fail while it restarts. {expose}"
         reasons.append(f"it names no port. {expose}")
+    if not reasons and "Why" in plan:
+        reasons.append(reason_for(plan))
+    return _announcement(spec, reasons)
+
+
+def assumed_plan(spec: api.ServiceSpec, tasks: Sequence[api.Task]) -> api.UpdatePlan:
+    """Return whether there is an outage if the leader returns no plan, as below feature level 8."""
+    is_safe = ready.START_PERIOD in spec["Labels"]
+    if not is_safe or quorum.LABEL in spec["Labels"]:
+        return {}
+    others_serve = 0 < (spec.get("UpdateConfig") or {}).get("Parallelism", 1) < len(tasks)
+    return {"Outage": _may_listen_unseen(spec, tasks) or not (_starts_first(spec) or others_serve)}
+
+
+def _announcement(spec: api.ServiceSpec, reasons: Sequence[str]) -> str:
+    name = spec["Name"]
     sites = ", ".join(dict.fromkeys(route.key.removesuffix("/") for route in valid_routes(spec["Labels"])))
     subject = f"{sites} is down while {name} restarts" if sites else f"{name} is down while it restarts"
     if len(reasons) == 1:

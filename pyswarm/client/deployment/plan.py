@@ -17,15 +17,14 @@ from pyswarm.client.deployment.releases import try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.side_effects import (
     compare,
-    restarted,
-    warn_of_edits,
-    warn_of_moves,
-    warn_of_side_effects,
+    new_plans,
+    warn_of_deployment,
 )
 from pyswarm.client.deployment.stack_images import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
+from pyswarm.client.texts.plans import plan_lines
 from pyswarm.client.texts.releases import backup_notes, ttl_note
 from pyswarm.client.texts.workloads import planned_effect, planned_role
 from pyswarm.client.workloads import is_cron_job
@@ -50,18 +49,16 @@ def plan_stack(
     builds = StackBuilds(client, desired, options, reporter)
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]
-    prepare_services(client, known, existing, builds.services, options, reporter)
-    tried = options.has_releases and try_release(client, desired, {}, options, reporter, is_dry_run=True)
-    networks = network_names(client) if existing else {}
-    replaced = restarted(client, desired, existing, networks)
-    warn_of_edits(client, desired, replaced, options, reporter)
-    warn_of_side_effects(client, desired, replaced, known, reporter)
-    if options.is_safe:
-        warn_of_moves(desired, existing, networks, reporter)
-    for text in early_removals(tried.get("Release") if tried else None):
+    resolved = desired.services if options.has_plans else known  # the plan depends on the platforms of new images too
+    headers = prepare_services(client, resolved, existing, builds.services, options, reporter)
+    tried = try_release(client, desired, headers, options, reporter, is_dry_run=True) if options.has_releases else None
+    release = tried.get("Release") if tried else None
+    warn_of_deployment(client, desired, existing, new_plans(tried, options), options, reporter, others=known)
+    for text in early_removals(release):
         reporter.warn(text)
     ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun))} for noun in NOUNS}
     objects = list(_new_objects(client, desired, ids, bool(tried)))
+    networks = network_names(client) if existing else {}
     changed = _services(client, desired, existing, ids, networks, options.prune, show_values)
     for finding in release_findings(client, desired.name) if tried else ():
         if finding["Severity"] == "progress":
@@ -70,7 +67,8 @@ def plan_stack(
         reporter.warn(note)
     if options.ttl is not None:
         reporter.warn(ttl_note(desired.name, options.ttl))
-    return [*needed_builds, *objects, *changed, *(_repeated_runs(tried, existing) if tried else ())]
+    lines = [*needed_builds, *objects, *changed, *(_repeated_runs(tried, existing) if tried else ())]
+    return [*lines, *plan_lines(release)] if lines else []
 
 
 def _repeated_runs(response: api.ReleaseResult, existing: Mapping[str, api.Service]) -> Iterator[str]:

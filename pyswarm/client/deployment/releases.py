@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from core.levels import LEVEL_0_4, LEVEL_0_5
+from core.levels import LEVEL_0_4, LEVEL_0_5, LEVEL_0_6
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.checkout import commit_in, commit_time_in, origin_of
@@ -15,6 +15,7 @@ from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.safe_defaults import without_order
 from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.failover import Effect
@@ -47,6 +48,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         stores_origin=level >= LEVEL_0_5,
         has_restarts=level >= LEVEL_0_5,
         has_watch=level >= LEVEL_0_5,
+        has_plans=policy == SAFE and level >= LEVEL_0_6,
     )
     if policy == SAFE:
         require_releases(options, "the release policy safe")
@@ -68,13 +70,16 @@ def try_release(
     options: DeployOptions,
     reporter: Reporter,
     is_dry_run: bool = False,
+    intent: str = "dry-run",
 ) -> api.ReleaseResult | None:
     """Send the release, and return the response; None if the stack is too large for a release."""
     request = dict(_release_of(desired, headers, options))
+    if options.has_plans:
+        request["MayStopFirst"] = without_order(desired.source, desired.name)
     if not is_dry_run:
         request |= _source_of(desired.source.folder, options)
     try:
-        return submit(client, desired.name, "releases", request, reporter, is_dry_run)
+        return submit(client, desired.name, "releases", request, reporter, is_dry_run, intent)
     except ApiError as error:
         if error.status != _TOO_LARGE:
             raise
@@ -146,6 +151,8 @@ def submit(
     request = {**request, "RequestID": secrets.token_hex(16)}
     query = {"dryRun": True, "intent": intent} if is_dry_run else None
     advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
+    if is_dry_run:
+        advice = NOTHING_CHANGED
     path = ApiPath[api.ReleaseResult](path_of(stack, call))
     effect = Effect.READ if is_dry_run else Effect.GUARDED_CHANGE
     response = across_restarts(lambda: client.post(path, request, query, effect=effect), advice, reporter.warn)

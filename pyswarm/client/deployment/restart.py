@@ -1,20 +1,19 @@
 """Restarts a stack's services, as a release."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
-from core.settings import ready
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.release_waiting import ReleaseWait
 from pyswarm.client.deployment.releases import settings_of, submit
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.safe_defaults import STOP_FIRST, obstacles
-from pyswarm.client.deployment.side_effects import warn_of_restarts
+from pyswarm.client.deployment.safe_defaults import drop_default_orders
+from pyswarm.client.deployment.side_effects import announce, new_plans, running_tasks, warn_of_data
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.lookups import services_by_name, specs_of
 from pyswarm.client.project_files.deployed import mounts_of
+from pyswarm.client.texts.plans import plan_lines
 from pyswarm.client.texts.releases import changed_services, heading
-from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 
 
@@ -32,16 +31,16 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
         raise OperationFailed(error.reason) from None
     before = services_by_name(client, stack)
     specs = specs_of(before)
-    for spec in specs.values():
-        if not main_of(spec):
-            _drop_default_order(spec, specs)
+    drop_default_orders(specs)
     restarted = {item["Name"] for item in changed_services(tried["Release"])}
     replaced = [spec for name, spec in specs.items() if name in restarted]
-    warn_of_restarts(client, stack, specs, replaced, (), reporter)
+    unannounced = announce(specs, replaced, running_tasks(client, stack, before), new_plans(tried, options), reporter)
+    warn_of_data(client, replaced, unannounced, reporter)
     for warning in _lost_volumes(replaced):
         reporter.warn(warning)
     release = submit(client, stack, "releases", request, reporter)["Release"]
-    reporter.info(heading(release))
+    for line in (heading(release), *plan_lines(release)):
+        reporter.info(line)
     ReleaseWait(client, stack, before, options, reporter).run(release)
 
 
@@ -51,11 +50,3 @@ def _lost_volumes(specs: Sequence[api.ServiceSpec]) -> Iterator[str]:
         for mount in mounts_of(spec):
             if mount["Type"] == "volume" and not mount.get("Source") and not mount.get("ReadOnly"):
                 yield f"WARNING: the data of {spec['Name']} in {mount['Target']} is lost: its volume has no name"
-
-
-def _drop_default_order(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> None:
-    """Remove the order stop-first where it is the default. The API shows it, and a warning would blame the file."""
-    update = spec.get("UpdateConfig") or {}
-    could_start_first = ready.valid_settings(spec["Labels"]).ports and not obstacles(spec, specs)
-    if update.get("Order") == STOP_FIRST and not could_start_first:
-        del update["Order"]

@@ -1,13 +1,14 @@
 """Returns a stack to an earlier release, and cancels a release that runs."""
 
 from collections.abc import Iterator, Mapping
+from copy import deepcopy
 
+from core.settings.hazards import HazardCode
 from core.settings.releases import Action, Outcome, State
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.direct.history import read_record
 from pyswarm.client.deployment.direct.rollback import restored_lines, roll_back_directly
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.outages import outages_of_moves, outages_of_networks
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import (
     NOTHING_CHANGED,
@@ -18,11 +19,19 @@ from pyswarm.client.deployment.releases import (
     submit,
 )
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.safe_defaults import drop_default_orders
+from pyswarm.client.deployment.side_effects import (
+    announce,
+    new_plans,
+    running_tasks,
+    warn_of_moves,
+)
 from pyswarm.client.deployment.stack_images import image_of, registry_headers
 from pyswarm.client.errors import ApiError, OperationFailed
-from pyswarm.client.hazards import check_change, release_proposal
+from pyswarm.client.hazards import check_change, hazards_of, release_proposal, report
 from pyswarm.client.lookups import network_names, services_by_name, specs_of
 from pyswarm.client.retry import across_restarts
+from pyswarm.client.texts.plans import Plans, plan_lines
 from pyswarm.client.texts.releases import changed_services, ending, heading
 from pyswarm.common import api
 
@@ -59,9 +68,9 @@ def roll_back_stack(
         entries = changed_services(tried.get("Release"))
     except ApiError as error:
         raise OperationFailed(error.reason) from None
-    proposal = release_proposal(entries)
-    across_restarts(lambda: check_change(client, proposal, reporter.warn_once), NOTHING_CHANGED, reporter.warn)
-    _warn_of_outages(entries, specs_of(before), networks, reporter)
+    plans = new_plans(tried, options)
+    across_restarts(lambda: _check(client, stack, entries, before, plans, reporter), NOTHING_CHANGED, reporter.warn)
+    warn_of_moves(specs_of(before), _specs_after(entries, before), networks, reporter)
     if options.with_registry_auth:
         request["RegistryAuth"] = {
             item["Name"]: registry_headers(client, image_of(item["Spec"]), True, reporter)[REGISTRY_AUTH]
@@ -73,25 +82,38 @@ def roll_back_stack(
         reporter.info(f"{stack} is in its earlier state already")
     elif options.is_safe:
         reporter.info(heading(response["Release"]))
-    for line in _changes(entries, specs_of(before), networks, show_values):
+    for line in (*_changes(entries, specs_of(before), networks, show_values), *plan_lines(response.get("Release"))):
         reporter.info(line)
     if skipped := response.get("Skipped"):
         reporter.warn(f"Not rolled back, because they would run again: {', '.join(skipped)}. --run-jobs includes them")
     ReleaseWait(client, stack, before, options, reporter).run(response.get("Release"))
 
 
-def _warn_of_outages(
+def _check(
+    client: Client,
+    stack: str,
     entries: list[api.ReleasedService],
-    specs: Mapping[str, api.ServiceSpec],
-    networks: Mapping[str, str],
+    before: Mapping[str, api.Service],
+    plans: Plans | None,
     reporter: Reporter,
 ) -> None:
-    """Warn of routes, ports and networks that change their services. `specs` has the stack's present specs."""
+    """Report the rollback's hazards, and the outages in its plans that these do not name."""
+    hazards = hazards_of(client, {**release_proposal(entries), "Planned": plans is not None})
+    report(hazards, reporter.warn_once)
+    if plans is None:
+        return
+    specs = deepcopy(_specs_after(entries, before))
+    drop_default_orders(specs)
+    named = {hazard["Service"] for hazard in hazards if hazard["Code"] == HazardCode.RESTARTED}
+    others = [spec for name, spec in specs.items() if name in plans and name not in named]
+    announce(specs, others, running_tasks(client, stack, before), plans, reporter)
+
+
+def _specs_after(entries: list[api.ReleasedService], before: Mapping[str, api.Service]) -> dict[str, api.ServiceSpec]:
+    """Return the specs of the stack's services after the rollback."""
     removed = {item["Name"] for item in entries if item["Action"] == Action.REMOVE}
-    desired = {name: spec for name, spec in specs.items() if name not in removed}
-    desired |= {item["Name"]: item["Spec"] for item in entries if "Spec" in item and item["Name"] not in removed}
-    for text in (*outages_of_moves(specs, desired), *outages_of_networks(specs, desired, networks)):
-        reporter.warn(text)
+    specs = specs_of(before) | {item["Name"]: item["Spec"] for item in entries if "Spec" in item}
+    return {name: spec for name, spec in specs.items() if name not in removed}
 
 
 def _changes(

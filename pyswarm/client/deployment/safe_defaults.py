@@ -13,6 +13,7 @@ from core.settings.routes import valid_routes
 from core.settings.volumes import SHARING, Sharing, settings_of
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.start_order import COMPLETED, is_awaited
 from pyswarm.client.inputs.mounts import named_volumes
@@ -60,6 +61,21 @@ def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack, has_wa
     return list(specs.values())
 
 
+def without_order(stack: Stack, name: str) -> list[str]:
+    """Return the names of the services whose files leave the order of their updates to pyswarm."""
+    return [service_name(name, key) for key, table in stack.services.items() if "order" not in _update_config(table)]
+
+
+def drop_default_orders(specs: Mapping[str, api.ServiceSpec]) -> None:
+    """Remove the order stop-first where it is the default. The API shows it, and a warning would blame the file."""
+    for spec in specs.values():
+        update = spec.get("UpdateConfig") or {}
+        if main_of(spec) or update.get("Order") != STOP_FIRST:
+            continue
+        if not ready.valid_settings(spec["Labels"]).ports or obstacles(spec, specs):
+            del update["Order"]
+
+
 def obstacles(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSpec]) -> list[str]:
     """Return each reason why an old and a new task of the service may not run together, with advice.
 
@@ -85,12 +101,16 @@ def _overlaps_as_server(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSp
 
 def _asks_for_batches(spec: api.ServiceSpec, table: Table) -> bool:
     """Return whether the file's `parallelism` or `delay` keeps some replicas from starting with the others."""
-    stated = Section(table, "").section("deploy").section("update_config")
+    stated = _update_config(table)
     if _is_single(spec) or not ("parallelism" in stated or "delay" in stated):
         return False
     parallelism = spec["UpdateConfig"].get("Parallelism", 1)
     replicas = spec["Mode"].get("Replicated", {}).get("Replicas", 1)
     return parallelism > 0 and (parallelism < replicas or autoscale.LABEL in spec["Labels"])
+
+
+def _update_config(table: Table) -> Section:
+    return Section(table, "").section("deploy").section("update_config")
 
 
 def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:

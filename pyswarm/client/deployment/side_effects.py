@@ -1,27 +1,72 @@
 """Warns of what a deployment does to running services: outages, and lost data in unnamed volumes."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cache
 from itertools import starmap
 
 from core.settings.hazards import HazardCode
+from core.settings.releases import Outcome
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.mount_hints import hint_about_edits, mounted_in_place
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.outages import outage_of_restart, outages_of_moves, outages_of_networks
+from pyswarm.client.deployment.outages import (
+    Specs,
+    assumed_plan,
+    outage_of_restart,
+    outages_of_moves,
+    outages_of_networks,
+)
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import hazards_of, report
-from pyswarm.client.lookups import filters_for, services_by_name, specs_of
+from pyswarm.client.lookups import filters_for, network_names, specs_of
 from pyswarm.client.stopping import is_job
+from pyswarm.client.texts.plans import Plans, plans_of
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
 from pyswarm.common.spec_changes import changes, versions
 
+Unannounced = set[tuple[str, str]]
+"""The codes and services of the hazards that no `!` line covers."""
+RunningTasks = Callable[[], Mapping[str, Sequence[api.Task]]]
+"""Returns the running tasks by the name of their service."""
 
-def restarted(
+
+def new_plans(tried: api.ReleaseResult | None, options: DeployOptions) -> Plans | None:
+    """Return the plans in a dry run; None if the leader makes none. To join a running release causes nothing new."""
+    if tried is None or not options.has_plans:
+        return None
+    return plans_of(tried["Release"]) if tried["Outcome"] == Outcome.CREATED else {}
+
+
+def warn_of_deployment(
+    client: Client,
+    desired: DesiredStack,
+    existing: Mapping[str, api.Service],
+    plans: Plans | None,
+    options: DeployOptions,
+    reporter: Reporter,
+    others: Collection[api.ServiceSpec] = (),
+) -> None:
+    """Warn of all side effects, and also of the unnamed volumes of `others`."""
+    specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
+    may_change = bool(existing) and (plans is None or bool(plans))
+    networks = network_names(client) if may_change else {}
+    if plans is None:
+        replaced = _restarted(client, desired, existing, networks)
+    else:
+        replaced = [spec for name, spec in specs.items() if "Method" in plans.get(name, {})]
+    running = running_tasks(client, desired.name, existing)
+    _warn_of_edits(client, desired, running, replaced, options, reporter)
+    unannounced = announce(specs, replaced, running, plans, reporter)
+    warn_of_data(client, [*replaced, *others], unannounced, reporter)
+    if options.is_safe and may_change:
+        warn_of_moves(specs_of(existing), specs, networks, reporter)
+
+
+def _restarted(
     client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], networks: Mapping[str, str]
 ) -> list[api.ServiceSpec]:
     """Return the desired specs that replace the tasks of existing services. The specs' images must be resolved."""
@@ -47,59 +92,54 @@ def compare(client: Client, noun: str, body: api.SecretSpec) -> api.Comparison:
     return client.post(ApiPath[api.Comparison](f"/pyswarm{path}/compare"), {"Data": body["Data"]}, effect=Effect.READ)
 
 
-def warn_of_side_effects(
-    client: Client,
-    desired: DesiredStack,
-    replaced: Sequence[api.ServiceSpec],
-    others: Collection[api.ServiceSpec],
-    reporter: Reporter,
-) -> None:
-    """Warn of the outages of the services `replaced`, and of the unnamed volumes of these and of `others`."""
-    specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
-    warn_of_restarts(client, desired.name, specs, replaced, others, reporter)
+def announce(
+    specs: Specs, replaced: Sequence[api.ServiceSpec], running: RunningTasks, plans: Plans | None, reporter: Reporter
+) -> Unannounced:
+    """Warn of the tasks that no node could run, and of the outages of the services `replaced`.
+
+    `specs` has all services of the stack.
+    """
+    for plan in (plans or {}).values():
+        if "Unplaceable" in plan:
+            reporter.warn(f"! {plan['Unplaceable']}")
+    unannounced: Unannounced = set()
+    for spec in replaced:
+        main = specs.get(main_of(spec) or "", spec)  # a sidecar restarts its whole group
+        name = main["Name"]
+        plan = assumed_plan(main, running().get(name, ())) if plans is None else plans.get(name, {})
+        tasks = running().get(name) if plan.get("Outage") else None
+        if tasks and (text := outage_of_restart(main, specs, tasks, plan)):
+            reporter.warn_once(text)
+            continue
+        unannounced.add((HazardCode.QUORUM, spec["Name"]))
+        if plans is None or plan.get("Outage"):
+            unannounced.add((HazardCode.RESTARTED, spec["Name"]))
+    return unannounced
 
 
-def warn_of_restarts(
-    client: Client,
-    stack: str,
-    specs: Mapping[str, api.ServiceSpec],
-    replaced: Sequence[api.ServiceSpec],
-    others: Collection[api.ServiceSpec],
-    reporter: Reporter,
+def warn_of_data(
+    client: Client, specs: Sequence[api.ServiceSpec], unannounced: Unannounced, reporter: Reporter
 ) -> None:
-    """Do the work of `warn_of_side_effects`. `specs` has all services of the stack, by name."""
-    checked = list(replaced)
-    checked += [other for other in others if other not in replaced and not is_job(other)]
+    """Warn of the unnamed volumes of the services, and of the `unannounced` hazards of their restarts."""
+    checked = {spec["Name"]: spec for spec in specs if not is_job(spec)}
     if not checked:
         return
-    running = _running_tasks(client, stack)
-    unannounced = set()
-    for spec in replaced:
-        tasks = running.get(main_of(spec) or spec["Name"])  # a sidecar restarts its whole group
-        if tasks and (text := outage_of_restart(specs.get(main_of(spec) or "", spec), specs, tasks)):
-            reporter.warn_once(text)
-        else:
-            unannounced.add(spec["Name"])
-    names = [spec["Name"] for spec in checked]
-    for hazard in hazards_of(client, {"Services": with_placeholder_ids(checked), "Restarted": names}):
-        is_of_restart = hazard["Code"] in (HazardCode.RESTARTED, HazardCode.QUORUM) and hazard["Service"] in unannounced
-        if is_of_restart or hazard["Code"] == HazardCode.UNNAMED_VOLUME:
+    proposal: api.Proposal = {"Services": with_placeholder_ids(list(checked.values())), "Restarted": list(checked)}
+    for hazard in hazards_of(client, proposal):
+        if hazard["Code"] == HazardCode.UNNAMED_VOLUME or (hazard["Code"], hazard["Service"]) in unannounced:
             report([hazard], reporter.warn_once)
 
 
-def warn_of_moves(
-    desired: DesiredStack, existing: Mapping[str, api.Service], networks: Mapping[str, str], reporter: Reporter
-) -> None:
+def warn_of_moves(current: Specs, desired: Specs, networks: Mapping[str, str], reporter: Reporter) -> None:
     """Warn of the outages from routes, ports and networks that change their services."""
-    current = specs_of(existing)
-    specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
-    for text in (*outages_of_moves(current, specs), *outages_of_networks(current, specs, networks)):
+    for text in (*outages_of_moves(current, desired), *outages_of_networks(current, desired, networks)):
         reporter.warn(text)
 
 
-def warn_of_edits(
+def _warn_of_edits(
     client: Client,
     desired: DesiredStack,
+    running: RunningTasks,
     replaced: Sequence[api.ServiceSpec],
     options: DeployOptions,
     reporter: Reporter,
@@ -109,18 +149,20 @@ def warn_of_edits(
         return
     staying = {spec["Name"] for spec in desired.services if spec not in replaced and not is_job(spec)}
     binds = mounted_in_place(desired.source, desired.name, staying)
-    if binds and (hint := hint_about_edits(binds, _running_tasks(client, desired.name))):
+    if binds and (hint := hint_about_edits(binds, running())):
         reporter.warn(hint)
 
 
-def _running_tasks(client: Client, stack: str) -> dict[str, list[api.Task]]:
-    """Return the stack's running tasks by the name of their service."""
-    filters = {**filters_for(stack), "desired-state": {"running": True}}
-    by_service_id: dict[str, list[api.Task]] = {}
-    for task in client.get("/tasks", {"filters": filters}):
-        if task["Status"]["State"] == "running":
-            by_service_id.setdefault(task["ServiceID"], []).append(task)
-    if not by_service_id:
-        return {}
-    services = services_by_name(client, stack)
-    return {name: by_service_id.get(service["ID"], []) for name, service in services.items()}
+def running_tasks(client: Client, stack: str, services: Mapping[str, api.Service]) -> RunningTasks:
+    """Return a function that reads the stack's tasks at its first call. Most deployments do not need them."""
+
+    @cache
+    def read() -> dict[str, list[api.Task]]:
+        filters = {**filters_for(stack), "desired-state": {"running": True}}
+        by_service_id: dict[str, list[api.Task]] = {}
+        for task in client.get("/tasks", {"filters": filters}):
+            if task["Status"]["State"] == "running":
+                by_service_id.setdefault(task["ServiceID"], []).append(task)
+        return {name: by_service_id.get(service["ID"], []) for name, service in services.items()}
+
+    return read

@@ -157,6 +157,9 @@ class BaseTask(TaskRun):
     Canary: NotRequired[bool]
     Status: TaskStatus
     DesiredState: str
+    StopReason: NotRequired[str]
+    Replaces: NotRequired[str]
+    """The id of the task whose stop this one awaits."""
 
 
 class ShortTask(BaseTask):
@@ -230,6 +233,21 @@ class ReleaseProgress(TypedDict, total=False):
 ReleaseSpecs = TypedDict("ReleaseSpecs", {"Spec": ServiceSpec, "Earlier": ServiceSpec}, total=False)
 
 
+class UpdatePlan(TypedDict, total=False):
+    """How a release replaces the tasks of a service. It has no `Method` if no task is replaced."""
+
+    Method: str
+    Why: str
+    Key: str
+    Outage: bool
+    LacksRoom: bool
+    Awaits: list[str]
+    """The services that must be ready or complete first."""
+    Follows: list[str]
+    """The services that need the same room first."""
+    Unplaceable: str
+
+
 class ReleasedService(ReleaseProgress, ReleaseSpecs):
     Name: str
     Action: str
@@ -237,6 +255,7 @@ class ReleasedService(ReleaseProgress, ReleaseSpecs):
     NotReverted: NotRequired[str]
     Conflict: NotRequired[str]
     """Why the service is removed before the others change."""
+    Plan: NotRequired[UpdatePlan]
 
 
 class ReleaseBackup(TypedDict):

@@ -17,7 +17,7 @@ from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
 from manager.queries.releases import restore_commands, unpacked
 from pyswarm.common import api
-from pyswarm.common.json_objects import omit_zero
+from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import show_meta, show_time
 from pyswarm.daemon.wire.networks import read_network_spec
@@ -56,6 +56,7 @@ def _read_options(fields: Fields, by: str) -> ReleaseOptions:
         is_ordered=fields.flag("Ordered"),
         revert=fields.text("Revert") or Revert.NEVER,
         keep_paused=fields.texts("KeepPaused"),
+        may_stop_first=fields.texts("MayStopFirst"),
         timeout=fields.integer("Timeout", low=NO_LIMIT),
         message=fields.text("Message"),
         commit=fields.text("Commit"),
@@ -132,7 +133,25 @@ def _show_service(member: ReleasedService) -> api.ReleasedService:
         "Name": member.name,
         "Action": member.action,
         **omit_zero(OneShot=member.is_one_shot, NotReverted=member.spared, Conflict=member.conflict),
+        **omit_none(Plan=_show_plan(member)),
     }
+
+
+def _show_plan(member: ReleasedService) -> api.UpdatePlan | None:
+    plan = member.plan
+    if plan is None:
+        return None
+    shown: api.UpdatePlan = omit_zero(
+        Method=plan.method,
+        Why=plan.why,
+        Key=plan.key,
+        Outage=plan.has_outage,
+        LacksRoom=plan.lacks_room,
+        Awaits=list(member.awaits),
+        Follows=list(plan.follows),
+        Unplaceable=plan.unplaceable,
+    )
+    return shown
 
 
 def _show_specs(release: Release, member: ReleasedService) -> api.ReleaseSpecs:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from core.settings.releases import ACTIVE, State
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
+from pyswarm.client.texts.plans import plans_of, reason_for, waits_of
 from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -44,6 +45,26 @@ def release_buttons(stack: str, releases: Sequence[api.Release]) -> View | None:
 def releases_table(context: Context, releases: Sequence[api.Release]) -> View:
     empty = "The stack has no releases. Only `pyswarm stack deploy` makes them."
     return table(context.page, _COLUMNS, releases, lambda item: str(item["Number"]), empty=empty)
+
+
+def plan_tables(context: Context, releases: Sequence[api.Release]) -> list[View]:
+    """Return a table with the plan of the newest release; none if that has nothing to show."""
+    if not releases:
+        return []
+    release = releases[0]
+    plans = {name: plan for name, plan in plans_of(release).items() if "Method" in plan or "Unplaceable" in plan}
+    columns: list[Column[str]] = [
+        Column("Service", lambda name: cell(name, to=link("service", name))),
+        Column("Method", lambda name: plans[name].get("Method", "")),
+        Column("Why", lambda name: reason_for(plans[name]) if "Why" in plans[name] else "", is_long=True),
+        Column("Waits for", lambda name: waits_of(release, plans[name]), is_minor=True, is_long=True),
+        Column("Warning", lambda name: _warning(plans[name]), is_minor=True, is_long=True),
+    ]
+    return [table(context.page, columns, plans, str, title=f"Plan of release {release['Number']}")] if plans else []
+
+
+def _warning(plan: api.UpdatePlan) -> str:
+    return plan.get("Unplaceable", "down while it restarts" if plan.get("Outage") else "")
 
 
 _COLUMNS: list[Column[api.Release]] = [

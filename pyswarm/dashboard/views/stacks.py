@@ -10,7 +10,14 @@ from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, View, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.problems import problem_parts
-from pyswarm.dashboard.views.releases import last_release, release_buttons, releases_of, releases_path, releases_table
+from pyswarm.dashboard.views.releases import (
+    last_release,
+    plan_tables,
+    release_buttons,
+    releases_of,
+    releases_path,
+    releases_table,
+)
 from pyswarm.dashboard.views.routes import has_routes, routes_tables
 from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.tasks import log_part
@@ -57,7 +64,10 @@ def stack_page(context: Context) -> View:
     shown = facts(Services=str(len(services)), Running=running, Release=last_release(releases))
     actions = release_buttons(name, releases) if context.has_buttons(name) else None
     if tab == ("releases",):
-        parts = [releases_table(context, releases) | {"links": _response_times(services)}]
+        parts = [
+            releases_table(context, releases) | {"links": _response_times(services)},
+            *plan_tables(context, releases),
+        ]
     else:
         parts = [_log(name, services)] if tab == ("logs",) else _services(context, services)
     return {

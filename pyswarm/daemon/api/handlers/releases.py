@@ -57,6 +57,8 @@ async def deploy(request: web.Request) -> web.Response:
     the `Outcome` (`created`, `joined` or `unchanged`) and the `Release`. A stack that is too large gets the status 413.
     With a `TTL` in nanoseconds, the stack is [removed after this time](stacks.md#stacks-that-expire).
     With `Restart` instead of specs, it [restarts](releases.md#restarts) the services named in `Restarted`, or all.
+    Under the policy `safe`, each changed or restarted service has a [`Plan`](stacks.md#the-plan-of-a-release).
+    `MayStopFirst` names the services that may stop first if the nodes have no room for one more task.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
     """
     return await _submit(request, read_deployment)

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from core.model import Node, Service, ServiceMode, Task, TaskState
-from manager.diagnosis.placement import is_on_down_node
+from manager.diagnosis.placement import is_on_down_node, is_prepared_beside
 from manager.queries.clients import has_active_version, is_switching
 from manager.queries.sidecars import is_sidecar, main_of
 from manager.queries.tasks import counts_as_running, is_wanted, iteration_of, replicas_of
@@ -39,7 +39,7 @@ def _count_own(view: View, service: Service) -> TaskCounts:
         wanted = [task for task in wanted if has_active_version(service, task)]
     desired = replicas_of(service)
     if service.spec.mode is ServiceMode.GLOBAL:
-        desired = sum(not is_on_down_node(view, task) for task in wanted)
+        desired = sum(not (is_on_down_node(view, task) or is_prepared_beside(view, task)) for task in wanted)
     return TaskCounts(_running(view, wanted), desired)
 
 

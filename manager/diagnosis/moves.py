@@ -1,40 +1,84 @@
-"""Findings about tasks that stay on a node for the moment, although it is down, drained or unsuitable."""
+"""Findings about tasks whose stop waits. The gate says what it waits for."""
 
 from collections.abc import Iterator, Sequence
 
 from core.model import Availability, Node, Service, ServiceMode, Silence, Task
-from manager.diagnosis.placement import is_waiting
+from core.settings.stops import StopReason, stop_text
+from manager.diagnosis.placement import is_on_down_node, is_waiting
+from manager.orchestrator.moves import reason_to_replace
 from manager.queries.bindings import stays_with_data
+from manager.queries.conditions import serves
 from manager.queries.finding import Code, Finding, Severity, whole_seconds
 from manager.queries.last_servers import may_extend_grace
 from manager.queries.nodes import end_of_silence, hostname_of
-from manager.queries.tasks import holds_slot, label_of, neighbours
+from manager.queries.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
 from manager.queries.waits import may_still_run, runs_to_its_end, silence_endured_by
 from manager.state.store import View
+from manager.stops.gate import reason_to_leave, why_must_stay
+from manager.stops.guards import Awaited, stops_without_successor
 
 
 def moves(view: View, service: Service, live: Sequence[Task], now: int) -> Iterator[Finding]:
-    """Yield at most one finding of each severity. `live` are the service's live tasks."""
-    if service.spec.mode is ServiceMode.GLOBAL:
-        return
+    """Yield at most one finding of each severity. `live` are live tasks of the service."""
+    replaced = {task.replaces for task in view.tasks_of_service(service.id) if task.replaces and holds_slot(task)}
     found: dict[Severity, Finding] = {}
     for task in live:
         node = view.node(task.node_id)
-        finding = _of_task(view, task, node, now) if node is not None and task.main is None else None
+        if node is None or task.main is not None or is_waiting(task):
+            continue
+        finding = None
+        if is_on_down_node(view, task) or node.status.down_since or task.is_bypassed:
+            finding = _on_down_node(view, service, task, node, now)
+        elif task.is_leaving or task.id in replaced:
+            finding = _on_wait(view, service, task, reason_to_replace(view, service, task), now)
+        elif node.spec.availability is not Availability.PAUSE and (reason := reason_to_leave(view, task)):
+            finding = _on_wait(view, service, task, reason, now)
         if finding is not None:
             found.setdefault(finding.severity, finding)
     yield from found.values()
 
 
-def _of_task(view: View, task: Task, node: Node, now: int) -> Finding | None:
+def stuck_successors(view: View, service: Service, task: Task) -> list[Task]:
+    """Return the successors that no node can take, if the task therefore stays on its unsuitable node without limit."""
+    if not (task.is_leaving and serves(view, task)) or is_dirty(view, task, service_for(service, task)):
+        return []
+    reason = reason_to_leave(view, task)
+    if reason is not StopReason.CONSTRAINT or stops_without_successor(view, service, reason):
+        return []
+    return [other for other in neighbours(view, task) if holds_slot(other) and is_unplaceable(other)]
+
+
+def _on_wait(view: View, service: Service, task: Task, reason: StopReason, now: int) -> Finding | None:
+    label = label_of(view, task)
+    if reason is StopReason.REPLACED and task.is_leaving:
+        message = f"task {label} runs beside its replacement until one of them has proved itself"
+        return Finding(Code.NODE, Severity.NOTE, message)
+    wait = why_must_stay(view, task, reason, now)
+    if wait is None:
+        return None
+    if reason in (StopReason.UPDATE, StopReason.REPLACED):
+        return Finding(Code.UPDATE, Severity.NOTE, f"task {label} is not replaced yet: {wait.text}")
+    if reason is StopReason.DRAIN and wait.awaited is Awaited.JOB:
+        return Finding(Code.NODE, Severity.NOTE, f"the drain waits for the end of task {label}")
+    message = f"task {label} keeps running, although {stop_text(reason)}: {wait.text}"
+    if stuck_successors(view, service, task):
+        remedy = f"undo the change of {host_of(view, task)}, change the constraints, or let another node take the task"
+        return Finding(Code.NODE, Severity.WARNING, message, remedy)
+    if wait.check_at is not None:
+        message += f"; it waits for another {whole_seconds(wait.check_at - now)}"
+    return Finding(Code.NODE, Severity.NOTE, message)
+
+
+def _on_down_node(view: View, service: Service, task: Task, node: Node, now: int) -> Finding | None:
     label = label_of(view, task)
     if task.is_leaving:
-        return Finding(Code.NODE, Severity.NOTE, f"task {label} {_while_leaving(view, task, node)}")
-    if node.status.silence and may_still_run(view, task):
+        clients = "keeps its clients until a replacement runs, although"
+        if task.is_bypassed:
+            clients = "gets no clients while"
+        return Finding(Code.NODE, Severity.NOTE, f"task {label} {clients} its node is down")
+    if service.spec.mode is not ServiceMode.GLOBAL and node.status.silence and may_still_run(view, task):
         message = f"task {label} may still run, although its node is down"
         return Finding(Code.NODE, Severity.WARNING, message, _what_follows(view, task, node, now))
-    if node.spec.availability is Availability.DRAIN and runs_to_its_end(view, task):
-        return Finding(Code.NODE, Severity.NOTE, f"the drain waits for the end of task {label}")
     return None
 
 
@@ -52,13 +96,3 @@ def time_left(view: View, node: Node, silence: Silence, now: int) -> str:
     if node.status.relay_responds and may_extend_grace(view, node):
         return f"as long as only the daemon of {hostname_of(node)} is silent"
     return f"for another {whole_seconds(max(0, end_of_silence(view, node, silence) - now))}"
-
-
-def _while_leaving(view: View, task: Task, node: Node) -> str:
-    if task.is_bypassed:
-        return "gets no clients while its node is down"
-    if node.status.down_since:
-        return "keeps its clients until a replacement runs, although its node is down"
-    if any(holds_slot(other) and is_waiting(other) and other.status.err for other in neighbours(view, task)):
-        return "must leave its node, and is stopped in a few seconds unless another node can take it"
-    return "runs beside its replacement until one of them has proved itself"

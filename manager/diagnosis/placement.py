@@ -30,6 +30,12 @@ def is_on_down_node(view: View, task: Task) -> bool:
     return node is not None and node.status.state is NodeState.DOWN
 
 
+def is_prepared_beside(view: View, task: Task) -> bool:
+    """Return whether the task is a successor whose predecessor has not been stopped yet."""
+    old = view.task(task.replaces) if task.replaces else None
+    return old is not None and is_live(old)
+
+
 def _is_on_lost_node(view: View, task: Task) -> bool:
     return is_on_down_node(view, task) and not is_silent(view.node(task.node_id))
 
@@ -46,7 +52,8 @@ def unplaced(view: View, service: Service, live: Sequence[Task], now: int) -> It
         since = min((task.meta.created_at for task in waiting), default=service.meta.updated_at)
         severity = severity_of_wait(now - since)
     code = Code.DEPENDENCY if service.wait_reason and not service.error else Code.PLACEMENT
-    yield Finding(code, severity, summary(service, waiting, len(live)), blocking_task(view, waiting))
+    total = sum(not is_prepared_beside(view, task) for task in live)
+    yield Finding(code, severity, summary(service, waiting, total), blocking_task(view, waiting))
 
 
 def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
@@ -127,7 +134,7 @@ def blocking_task(view: View, waiting: Iterable[Task]) -> str:
     pairs = (
         (task, old)
         for task in waiting
-        if task.status.err
+        if task.status.err and not task.replaces
         for old in neighbours(view, task)
         if is_live(old) and not is_waiting(old)
     )

@@ -252,7 +252,7 @@ def _serving_tasks(view: View, node: Node) -> dict[str, list[Task]]:
 
 
 def _is_serving(task: Task) -> bool:
-    return is_live(task) and task.job_iteration is None and task.main is None
+    return is_live(task) and task.job_iteration is None and task.main is None and not task.replaces
 
 
 def _unspread(view: View, rehearsal: Rehearsal, node: Node, lost: Mapping[str, Sequence[Task]]) -> list[str]:

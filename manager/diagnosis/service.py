@@ -12,7 +12,7 @@ from manager.diagnosis import quorum, sidecars
 from manager.diagnosis.failures import failures, not_restarted
 from manager.diagnosis.hidden_files import of_hidden_files
 from manager.diagnosis.kills import of_kills, of_memory_kills
-from manager.diagnosis.moves import moves
+from manager.diagnosis.moves import moves, stuck_successors
 from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_on_down_node, is_waiting, lost_nodes, main_reason, unplaced
 from manager.diagnosis.releases import since_release, suspected_release
@@ -45,7 +45,8 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if not live and (stopped := _stopped_by_migration(service)):
         return about(subject_of(service), [stopped])
     missing = [task for task in live if quorum.is_missing(view, service, task, now)]
-    live = [task for task in live if task not in missing]
+    stuck = {other.id for task in live for other in stuck_successors(view, service, task)}  # `moves` reports these
+    live = [task for task in live if task not in missing and task.id not in stuck]
     stable = sidecars.in_run_of_main(view, without_trial(service))
     if service.halted:
         ended = _halted(view, service)

@@ -9,6 +9,7 @@ from core.clock import SECOND
 from core.limits import MAX_FAILURES
 from core.model import Service, ServiceMode, Task, TaskState, UpdateState
 from manager.diagnosis.counts import TaskCounts, count_tasks
+from manager.diagnosis.moves import stuck_successors
 from manager.diagnosis.remedies import has_failed
 from manager.diagnosis.service import of_service
 from manager.diagnosis.sidecars import in_run_of_main
@@ -199,7 +200,7 @@ def _has_succeeded(task: Task) -> bool:
 
 def _slot(view: View, service: Service, tasks: Sequence[Task], stored: Sequence[Task], now: int) -> Slot:
     """`tasks` are those of the slot's `stored` tasks that count, from the oldest to the newest."""
-    task = next((task for task in reversed(tasks) if is_live(task)), tasks[-1])
+    task = _current(view, service, tasks)
     is_up = task.status.state is TaskState.RUNNING and is_wanted(task) and not service.spec.mode.is_job
     if task.status.err and quorum_of(service):
         is_up = False  # an unhealthy member keeps running
@@ -214,6 +215,15 @@ def _slot(view: View, service: Service, tasks: Sequence[Task], stored: Sequence[
     is_rejected = bool(ended) and all(other.status.state is TaskState.REJECTED for other in ended)
     failures = (task.failures.count if task.failures else 0) + has_failed(task)
     return Slot(task, False, error, is_abandoned, failures, is_rejected)
+
+
+def _current(view: View, service: Service, tasks: Sequence[Task]) -> Task:
+    """Return the newest live task, or its predecessor as long as that runs in its place."""
+    live = [task for task in tasks if is_live(task)]
+    for old in live[:-1]:
+        if live[-1].replaces == old.id or stuck_successors(view, service, old):
+            return old
+    return (live or tasks)[-1]
 
 
 def _why_ended(task: Task) -> str:

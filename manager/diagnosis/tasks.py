@@ -1,15 +1,16 @@
 """Findings about tasks that have a node."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from core.clock import SECOND
 from core.model import Readiness, ReadyState, Silence, Task, TaskState
 from core.settings import ready
+from core.settings.stops import StopReason
 from core.words import pluralize
 from manager.diagnosis.failures import next_try
 from manager.diagnosis.kills import of_killed_task
-from manager.diagnosis.moves import time_left
-from manager.diagnosis.placement import is_on_down_node, is_waiting, main_reason
+from manager.diagnosis.moves import moves, time_left
+from manager.diagnosis.placement import is_on_down_node, is_prepared_beside, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.queries.finding import (
     Code,
@@ -49,12 +50,19 @@ def of_task(view: View, task: Task, now: int) -> list[Finding]:
     elif is_live(task) and service is not None:
         shown = main_reason(filter(is_waiting, [task]))
         found = [*assigned(view, [task], now), *findings.of_tasks(view, service, [task], now, shown)]
+        found += moves(view, service, [task], now)
     elif readiness := _lack_of(task):
         message = f"{label_of(view, task)} was stopped before it was ready: {ready.reason(readiness)}"
         found = [Finding(Code.NOT_READY, Severity.WARNING, message, _TO_BECOME_READY[readiness.state], task)]
     elif task.status.killed_after:
         found = [of_killed_task(view, task)]
     return about(Subject(SubjectKind.TASK, task.name, task.id), found)
+
+
+def last_stopped(tasks: Iterable[Task]) -> Task | None:
+    """Return the task with a node that the managers have stopped last. One that ended by itself does not count."""
+    stopped = (task for task in tasks if task.node_id and task.stop_reason not in ("", StopReason.ENDED))
+    return max(stopped, key=lambda task: task.meta.updated_at, default=None)
 
 
 def assigned(view: View, live: Sequence[Task], now: int) -> Iterator[Finding]:
@@ -95,6 +103,8 @@ def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
         message = f"{len(tasks)} tasks do not run yet; {message}"
     if task.status.err:
         return Finding(Code.STARTING, severity_of_wait(age), f"{message}: {task.status.err}")
+    if is_prepared_beside(view, task):
+        return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: the old task runs meanwhile")
     if task.status.state is TaskState.READY:
         if task.desired_state is TaskState.READY:
             return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")

@@ -290,7 +290,7 @@ def _has_one_writer(volume: api.Volume) -> bool:
 def _tasks_on(cluster: Cluster, node_id: str) -> Counter[str]:
     """Count the tasks on a node by the ID of their service."""
     tasks = (task for task in cluster.tasks.values() if task.get("NodeID") == node_id and is_wanted(task))
-    return Counter(task["ServiceID"] for task in tasks)
+    return Counter(task["ServiceID"] for task in tasks if "Replaces" not in task)
 
 
 def _has_other_node(cluster: Cluster, service_id: str, node_id: str, moves_volumes: bool) -> bool:

@@ -40,3 +40,16 @@ async def test_stack_page_lists_releases_cancels_one_and_rolls_back(page: Page, 
     await press(page, "Roll back")
     await expect(page.locator("tbody tr", has_text="4 succeeded")).to_contain_text("Rollback to before release 2")
     assert image() == "app:1"
+
+
+async def test_pages_show_the_plan_and_the_reason_for_its_stop(page: Page, dashboard: Dashboard):
+    flags = ("--detach", "--resolve-image=never", "--release-policy=safe", "-c-")
+    for version in (1, 2):
+        file = json.dumps({"services": {"worker": {"image": f"mailer:{version}"}}})
+        await PyswarmCli(dashboard.path)("stack", "deploy", *flags, "mail", stdin=file)
+    await open_without_reload(page, "/stack/mail/releases")
+    await expect(page.locator("tbody tr", has_text="stop-first")).to_contain_text("it names no port")
+    await check_accessibility(page)
+    (old,) = (task for task in dashboard.cluster.tasks.values() if task.spec.container.image == "mailer:1")
+    await open_without_reload(page, f"/task/{old.id}")
+    await expect(page.get_by_text("Stop reason").locator("..")).to_contain_text("replaced by a task with the new")

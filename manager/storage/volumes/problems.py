@@ -35,7 +35,7 @@ from manager.queries.bindings import (
     users_of,
 )
 from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
-from manager.queries.nodes import hostname_of
+from manager.queries.nodes import hostname_of, is_silent, name_of_node
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.state.store.level import level_of
@@ -168,7 +168,8 @@ def of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[st
     if runs.error:
         yield f"{subject} has failed ({newest}): {runs.error}" + ". The next attempt is running" * bool(runs.run_id)
     elif is_overdue(runs, plan, now):
-        yield f"{subject} is overdue: {newest}"
+        reason = why_run_waits(runs)
+        yield f"{subject} is overdue: {newest}" + (f". It waits: {reason}" if reason else "")
 
 
 def of_service(view: View, service: Service, now: int) -> list[str]:
@@ -227,15 +228,34 @@ def _must_set_aside(home: Node, volume: Volume) -> bool:
 
 
 def progress_in(view: View, service: Service) -> list[str]:
-    """Describe the moves and restores that copy data while the service's tasks still run."""
+    """Describe the moves, restores and waiting backups during which the service's tasks still run."""
     claims = (claim for task in view.tasks_of_service(service.id) if is_live(task) for claim in task.volumes)
     found = []
     for volume in (view.get(Volume, volume_id) for volume_id in dict.fromkeys(claim.volume_id for claim in claims)):
         if volume is not None and volume.transfer is not None and volume.transfer.is_active:
             status = transfers.progress_of(view, volume)
             done = f": {format_size(status.copied)} of {format_size(status.total)}" if status.total else ""
+            if reason := why_transfer_waits(view, volume):
+                done = f", and waits: {reason}"
             found.append(advice.on_transfer(view, volume.spec.name, volume.transfer) + done)
+        if volume is not None and (reason := why_run_waits(volume.backup)):
+            found.append(f"the backup of volume {volume.spec.name} waits: {reason}")
     return found[:_MOST]
+
+
+def why_transfer_waits(view: View, volume: Volume) -> str:
+    """Return why a move or restore that has copied its data does not stop the tasks yet; else an empty string."""
+    transfer = volume.transfer
+    if transfer is None or transfer.step is not TransferStep.COPYING or not transfers.progress_of(view, volume).is_done:
+        return ""
+    if is_silent(view.node(transfer.to_node)):
+        return f"{name_of_node(view, transfer.to_node)} is down, and may return"
+    wait = transfers.wait_of(view, transfer)
+    return wait.text if wait else ""
+
+
+def why_run_waits(runs: VolumeRuns) -> str:
+    return runs.waits_for if runs.run_id else ""
 
 
 def _has_other_options(node: Node, mounted: Mounted) -> bool:

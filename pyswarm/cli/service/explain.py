@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 import click
 
+from core.settings.stops import stop_text
 from pyswarm.cli.output.printing import aligned, print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import Group, command
@@ -62,6 +63,9 @@ def print_explanation(found: api.Explanation, shown_as: str = "table", is_dry_ru
         return
     for line in [found["Message"]] if is_dry_run else _summary(found):
         print_text(line)
+    if stop := found.get("LastStop"):
+        subject = "stopped" if "TaskID" in found else f"last stopped task, {stop['Task']}"
+        print_text(f"{subject}: {stop_text(stop['Reason'])}")
     if found["Nodes"]:
         click.echo()
         for line in aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], is_dry_run)]):

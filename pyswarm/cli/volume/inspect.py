@@ -62,6 +62,8 @@ def _transfer(transfer: api.Transfer) -> Iterator[str]:
     yield f" To:\t\t{transfer['Hostname'] or '-'}"
     yield f" Started at:\t{local_time(transfer['StartedAt'])}"
     yield f" Step:\t\t{transfer['Step']}"
+    if "Waiting" in transfer:
+        yield f" Waiting:\t{transfer['Waiting']}"
     if transfer["Total"]:
         yield f" Copied:\t{format_size(transfer['Copied'])} of {format_size(transfer['Total'])}"
     if transfer.get("Error"):
@@ -84,6 +86,8 @@ def _runs(runs: api.Backup | api.Standby, now: float) -> Iterator[str]:
         yield f" Readable:\t{readability_of(runs['Check'])}"
     if runs["Running"]:
         yield f" Running since:\t{local_time(runs['StartedAt'])}"
+    if "Waiting" in runs:
+        yield f" Waiting:\t{runs['Waiting']}"
     if runs.get("Error"):
         yield f" Last error:\t{runs['Error']}"
 

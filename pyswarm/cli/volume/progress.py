@@ -47,6 +47,8 @@ def _has_new_transfer(volume: api.Volume, old: api.Volume) -> bool:
 
 def _transfer_lines(volume: api.Volume) -> list[Line]:
     name, transfer = volume["Name"], volume["Transfer"]
+    if "Waiting" in transfer:
+        return [Line(name, f"waiting: {transfer['Waiting']}")]
     lines = [Line(name, _STEPS[transfer["Step"]].format(transfer["Hostname"]))]
     return lines + _bar(transfer) if transfer["Step"] == "copying" else lines
 
@@ -82,6 +84,8 @@ def backup_report(started: api.Volume, volume: api.Volume | None) -> Report:
         return Report(error=f"the backup of {name} was cancelled: the volume or its backup setting was removed")
     # `Running` does not show the end, because the next scheduled backup may start at once.
     if first["Running"] and backup.get("FinishedAt") == first.get("FinishedAt"):
+        if "Waiting" in backup:
+            return Report([Line(name, f"waiting: {backup['Waiting']}")])
         return Report([Line(name, f"backing up to {backup['Target']}"), *_bar(backup)])
     if backup.get("Error"):
         error = f"the backup of {name} failed: {backup['Error']}\nEarlier backups are unchanged."

@@ -38,6 +38,9 @@ class NodeVerdict(TypedDict):
     Failures: NotRequired[str]
 
 
+TaskStop = TypedDict("TaskStop", {"TaskID": str, "Task": str, "Reason": str})
+
+
 class Explanation(TypedDict):
     ServiceID: NotRequired[str]
     ServiceName: NotRequired[str]
@@ -47,6 +50,7 @@ class Explanation(TypedDict):
     Message: str
     Nodes: list[NodeVerdict]
     Volumes: NotRequired[list[str]]
+    LastStop: NotRequired[TaskStop]
     Findings: NotRequired[list[Finding]]
 
 

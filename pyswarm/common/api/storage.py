@@ -19,6 +19,8 @@ class Transfer(TypedDict):
     Snapshot: NotRequired[str]
     PartnerSnapshots: NotRequired[dict[str, str]]
     """The ids of the other snapshots of the same pause, by volume. An id is empty if it was not found."""
+    Waiting: NotRequired[str]
+    """Why it does not stop the volume's tasks yet."""
     Installing: bool
     Partners: NotRequired[list[str]]
     """The other volumes of a transfer in progress."""
@@ -41,6 +43,8 @@ class Runs(TypedDict):
     DataAt: NotRequired[str]
     Error: str
     Overdue: bool
+    Waiting: NotRequired[str]
+    """Why it does not stop the volume's tasks yet."""
     Pause: NotRequired[int]
     """How long (ns) the latest run has paused or stopped the containers."""
     Partners: NotRequired[list[str]]

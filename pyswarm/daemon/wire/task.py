@@ -27,6 +27,7 @@ def show_without_spec(task: Task, networks: Mapping[str, Network]) -> api.TaskWi
         **omit_zero(Slot=task.shown_slot, NodeID=task.node_id, Canary=is_canary_task(task)),
         "Status": _show_status(task),
         "DesiredState": task.desired_state.name.lower(),
+        **omit_zero(StopReason=task.stop_reason, Replaces=task.replaces),
         **omit_zero(NetworksAttachments=show_attachments(task, networks)),
         **omit_zero(GenericResources=show_generic(task.generic)),
         **_show_run_and_group(task),
@@ -43,6 +44,7 @@ def show_short_task(task: Task) -> api.ShortTask:
         "Image": task.spec.container.image,
         "Status": _show_status(task),
         "DesiredState": task.desired_state.name.lower(),
+        **omit_zero(StopReason=task.stop_reason, Replaces=task.replaces),
         **_show_run_and_group(task),
     }
 

@@ -34,6 +34,7 @@ from pyswarm.dashboard.views.tasks import (
     place_of,
     run_of,
     state_since,
+    why_stopped,
 )
 
 TABS = {"": "Task", "logs": "Logs"}
@@ -79,6 +80,7 @@ def _facts(cluster: Cluster, task: api.ShortTask) -> list[View]:
     return facts(
         State=show_state(cluster, task),
         Since=age(state_since(cluster, task)),
+        Stop_reason=why_stopped(task),
         Run=run_of(cluster, task),
         Service=cell(name, to=link("service", name)) if name else "",
         Node=cell(node, to=link("node", task["NodeID"])) if node else "",
@@ -117,6 +119,7 @@ def _others(context: Context, task: api.ShortTask) -> list[View]:
         Column("State", lambda other: show_state(context.cluster, other)),
         Column("Since", lambda other: age(state_since(context.cluster, other)), is_minor=True),
         Column("Node", lambda other: node_name(nodes, other.get("NodeID", ""))),
+        Column("Stop reason", why_stopped, is_minor=True),
         Column("Error", lambda other: cell(error_of(other), brief=True) if error_of(other) else ""),
     ]
     return [table(context.page, columns, others, lambda other: other["ID"], title="Other tasks in this place")]

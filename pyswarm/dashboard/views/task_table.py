@@ -20,6 +20,7 @@ from pyswarm.dashboard.views.tasks import (
     run_of,
     state_since,
     tone_of,
+    why_stopped,
 )
 
 _key = lru_cache(maxsize=4096)(natural_sort_key)
@@ -59,6 +60,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
         ),
         *usage_columns(context.usage.tasks, lambda slot: slot.task["ID"]),
         Column("Ports", lambda slot: task_ports(cluster, slot.task), is_minor=True),
+        Column("Stop reason", lambda slot: why_stopped(slot.task), is_minor=True),
         Column("Last error", _show_error, lambda slot: -_failed_at(slot), is_minor=True),
     ]
     rows = sorted(slots, key=lambda slot: (is_running(cluster, slot.task), -_failed_at(slot), order(slot)))

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from core.settings.stops import StopReason, stop_text
 from pyswarm.client.formatting import seconds_of, short_id
 from pyswarm.client.progress.report import STATES
 from pyswarm.client.texts.services import task_name
@@ -57,6 +58,12 @@ def state_since(cluster: Cluster, task: api.ShortTask) -> float:
     return seconds_of(cluster.nodes[task["NodeID"]]["UpdatedAt"] if is_lost else task["Status"]["Timestamp"])
 
 
+def why_stopped(task: api.ShortTask) -> str:
+    """Return why the managers have stopped the task; empty if they have not, or if it has ended by itself."""
+    reason = task.get("StopReason", "")
+    return "" if reason == StopReason.ENDED else stop_text(reason)
+
+
 def is_between_runs(service: api.Service) -> bool:
     return "Cron" in service and service["Cron"].get("Run", {}).get("Result") != "running"
 
@@ -71,7 +78,8 @@ def place_of(service: api.Service | None, task: api.ShortTask) -> tuple[int, str
 def slots(service: api.Service, tasks: Iterable[api.ShortTask]) -> list[Slot]:
     """Group the tasks of one service by slot.
 
-    A canary runs beside the old task of its slot, so it has a group of its own.
+    A canary runs beside the old task of its slot, so it has a group of its own. A successor that is being prepared
+    becomes the current task when the old one stops.
     """
     grouped: dict[tuple[int, str, bool], list[api.ShortTask]] = {}
     for task in tasks:
@@ -80,9 +88,13 @@ def slots(service: api.Service, tasks: Iterable[api.ShortTask]) -> list[Slot]:
     found = []
     for group in grouped.values():
         if len(group) > 1:
-            group.sort(key=lambda task: (is_wanted(task), seconds_of(task["CreatedAt"])), reverse=True)
+            group.sort(key=_precedence, reverse=True)
         found.append(Slot(group[0], group[1:]))
     return found
+
+
+def _precedence(task: api.ShortTask) -> tuple[bool, bool, float]:
+    return is_wanted(task), is_wanted(task) and "Replaces" not in task, seconds_of(task["CreatedAt"])
 
 
 def tone_of(task: api.ShortTask) -> Tone:

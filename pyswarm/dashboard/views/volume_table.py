@@ -106,6 +106,8 @@ def _data_at(runs: api.Runs | None) -> float:
 
 
 def _progress(transfer: api.Transfer) -> str:
+    if "Waiting" in transfer:
+        return f"waiting: {transfer['Waiting']}"
     if transfer["Step"] == "copying" and transfer.get("Total"):
         return f"{min(100, 100 * transfer.get('Copied', 0) // transfer['Total'])} %"
     return _STEPS[transfer["Step"]]

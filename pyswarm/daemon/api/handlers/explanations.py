@@ -2,10 +2,13 @@
 
 from aiohttp import web
 
+from core.model import Explanation
 from manager.control.filters import finding_filter
 from manager.diagnosis import Code, Finding
 from manager.diagnosis.cluster import merged
 from manager.diagnosis.releases import of_expiries
+from manager.diagnosis.tasks import last_stopped
+from manager.queries.tasks import label_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
@@ -75,18 +78,28 @@ async def explain_service(request: web.Request) -> web.Response:
     """Explain why a service's tasks do not run.
 
     The response has a `Message`, the scheduler's `Objections` to each of the `Nodes`, and the service's `Findings`.
-    An objection has `Reasons`, and may have the `Commands` with which they end.
+    An objection has `Reasons`, and may have the `Commands` with which they end. `LastStop` has the `Task` that the
+    managers have stopped last, and the [`Reason`](monitoring.md#why-a-task-was-stopped).
     """
     explanation = await rpc(control(request).explain_service(request.match_info["ref"]))
     findings = await _of_service(request, explanation.service_id)
-    return json_response(api.Explanation(**show_explanation(explanation), **await _shown(request, findings)))
+    return await _explained(request, explanation, findings)
 
 
 async def explain_task(request: web.Request) -> web.Response:
     """Explain why a task does not run. The response has the same fields as for a service."""
     explanation = await rpc(control(request).explain_task(request.match_info["ref"]))
     findings = await rpc(control(request).task_findings(explanation.task_id))
-    return json_response(api.Explanation(**show_explanation(explanation), **await _shown(request, findings)))
+    return await _explained(request, explanation, findings)
+
+
+async def _explained(request: web.Request, explanation: Explanation, findings: list[Finding]) -> web.Response:
+    shown = api.Explanation(**show_explanation(explanation), **await _shown(request, findings))
+    view, _ = await rpc(control(request).read_state())
+    tasks = (task for task in view.tasks_of_service(explanation.service_id) if explanation.task_id in ("", task.id))
+    if task := last_stopped(tasks):
+        shown["LastStop"] = {"TaskID": task.id, "Task": label_of(view, task), "Reason": task.stop_reason}
+    return json_response(shown)
 
 
 async def _of_service(request: web.Request, ref: str) -> list[Finding]:

@@ -6,7 +6,6 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model import (
-    Availability,
     Certificate,
     DataLeft,
     HostPath,
@@ -21,18 +20,21 @@ from core.model import (
 from core.model.certificates import OWN
 from core.settings import kills
 from core.settings.service import settings_of
+from core.settings.stops import StopReason, stop_text
 from manager.queries.clients import is_canary_task
 from manager.queries.tasks import is_wanted, satisfies
 from manager.routing.certificates.keeper import names_needed_by
 from manager.routing.certificates.pem import show_time
 from manager.state.store import Event, EventKind
 from manager.state.store.kinds import paths_in
+from manager.stops.gate import reason_to_vacate
 from manager.streams.watch import NEVER, Changes
 from pyswarm.daemon.api.history.entries import ENDS, STARTED, STOPPED, Entry, Occurrence, Place, grouped
 from pyswarm.daemon.api.history.service_changes import Step, created, removed, steps
 from pyswarm.daemon.api.history.volume_changes import failed_runs, folder_steps, left_step, stop_reason, volume_steps
 from pyswarm.daemon.api.history.workload_changes import new_records, record_step, records_of, time_of
 
+_FOR_VOLUMES = (StopReason.VOLUME_MOVE, StopReason.VOLUME_RESTORE, StopReason.BACKUP)
 _KILLED = "killed"
 _REPLACED_WITHIN = 5 * SECOND
 """If a task with volumes is not stopped within this time (ns) after its node went down, it waits for the node."""
@@ -82,8 +84,6 @@ class _Past:
         """Ids of the nodes that had a task of the service."""
         self._claimants = {task.id: task for task in stored.tasks if _may_have_data(task)}
         """The tasks with bound volumes or with paths."""
-        self._leaving: dict[str, Task] = {}
-        """The tasks that run on beside their replacements."""
         self._paths = {path.id: path for path in stored.paths}
         self._claimed = {claim.name for task in stored.tasks for claim in task.volumes}
         """The names of the volumes that a task of the service has used."""
@@ -244,43 +244,39 @@ class _Past:
             yield Step("leaving", "it runs on until its replacement does")
         elif old.is_leaving and not new.is_leaving:
             yield Step("staying")
-        if new.is_leaving and is_wanted(new):
-            self._leaving[new.id] = new
-        else:
-            self._leaving.pop(new.id, None)
         if now.killed_after and not before.killed_after:
             yield Step(_KILLED, kills.report(new))
 
     def _stop_reason(self, service: Service, task: Task) -> str:
         """Return why the managers have stopped a task that had not ended."""
         node = self._nodes.get(task.node_id)
-        if task.node_id and node is None:
-            return "the node was removed"
-        if node is not None and node.status.state is NodeState.DOWN:
-            is_drained = node.spec.availability is Availability.DRAIN
-            return "the node is down and drained" if is_drained else "the node is down"
-        for claim in task.volumes:
-            if claim.name in self._volumes and (reason := stop_reason(self._volumes[claim.name])):
-                return reason
-        if node is not None and node.spec.availability is Availability.DRAIN:
-            return "the node is drained"
-        if node is not None and task.spec == service.spec.task and not satisfies(node, task.spec):
-            return "the node no longer meets its constraints"
-        if task.is_leaving and (task.spec == service.spec.task or not task.is_on_trial):
-            return "its replacement has taken over"
-        if task.desired_state is TaskState.REMOVE and any(other.slot == task.slot for other in self._leaving.values()):
-            return "the task that it was to replace stays"
-        if task.scheduled_at:
-            return "its run has ended"
-        if task.is_on_trial and task.desired_state is not TaskState.REMOVE:
-            return "its canary update has ended" if is_canary_task(task) else "its update was undone or replaced"
-        if task.spec_version != service.spec_version and task.spec != service.spec.task:
-            return "replaced by a task with the new settings"
-        if service.rebalance is not None and not service.rebalance.completed_at:
-            return "moved by the rebalance"
-        if task.desired_state is TaskState.REMOVE:
-            return "fewer tasks are wanted"
-        return "its main task has ended or is replaced" if task.main is not None else ""
+        reason = task.stop_reason or (reason_to_vacate(node) if task.node_id else None)
+        if reason == StopReason.DRAIN and node is not None and node.status.state is NodeState.DOWN:
+            return "the node is down and drained"
+        if task.stop_reason in ("", *_FOR_VOLUMES):
+            for claim in task.volumes:
+                if claim.name in self._volumes and (text := stop_reason(self._volumes[claim.name])):
+                    return text
+        return stop_text(reason or _assumed_reason(service, task, node))
+
+
+def _assumed_reason(service: Service, task: Task, node: Node | None) -> str:
+    """Return the likely reason for a stop on a usable node. Below feature level 8, tasks store none."""
+    if node is not None and task.spec == service.spec.task and not satisfies(node, task.spec):
+        return StopReason.CONSTRAINT
+    if task.scheduled_at:
+        return StopReason.RUN_ENDED
+    if task.is_on_trial:
+        return StopReason.CANARY_ENDED if is_canary_task(task) else StopReason.UNDONE
+    if task.spec_version != service.spec_version and task.spec != service.spec.task:
+        return StopReason.UPDATE
+    if task.is_leaving:
+        return StopReason.REPLACED
+    if service.rebalance is not None and not service.rebalance.completed_at:
+        return StopReason.REBALANCE
+    if task.desired_state is TaskState.REMOVE:
+        return StopReason.SCALED_DOWN
+    return StopReason.MAIN_STOPPED if task.main is not None else ""
 
 
 def _may_have_data(task: Task) -> bool:
@@ -314,6 +310,8 @@ def _of_stored(changes: Sequence[Changes], stored: Stored, since: int) -> Iterat
             yield status.started_at, task, Step(STARTED)
         if status.state in ENDS and status.timestamp >= since:
             yield from ((status.timestamp, task, step) for step in _end(task))
+        if status.state is TaskState.SHUTDOWN and task.stop_reason and status.timestamp >= since:
+            yield status.timestamp, task, Step(STOPPED, stop_text(task.stop_reason))
         if status.killed_after and status.timestamp >= since:
             yield status.timestamp, task, Step(_KILLED, kills.report(task))
 

@@ -1,0 +1,124 @@
+"""What commands show of the leader's plan for a release, and of the reasons for its stops."""
+
+import json
+
+import pytest
+
+from core.model import Release
+from pyswarm.client.deployment import releases
+from pyswarm.client.texts.plans import plan_lines
+from tests.api.stacks.test_side_effects import outages, stack
+from tests.support.commands.docker_cli import Result
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.memory.memory_cluster import MemoryCluster
+
+__all__ = ["stack"]
+pytestmark = pytest.mark.usefixtures("cluster")
+SHOP = """
+services:
+  db: {image: "db:%s", expose: [5432], volumes: [data:/data]}
+  web: {image: "web:%s", expose: [80], depends_on: [db]}
+volumes: {data: {}}
+"""
+LINES = [
+    "shop_db: stop-first, because volume shop_data allows one writer (pyswarm.volume.sharing); waits for the pull of "
+    "its image",
+    "shop_web: switch, because its old and new tasks can run side by side (pyswarm.update.switch); waits for shop_db",
+]
+
+
+def methods(result: Result) -> list[str]:
+    return [line for line in result.stdout.splitlines() if ", because " in line]
+
+
+def web(version: int, **deploy: object) -> str:
+    return json.dumps({"services": {"web": {"image": f"web:{version}", "expose": [80], "deploy": deploy}}})
+
+
+async def test_all_commands_print_the_same_plan_and_the_outage_once(stack, pyswarm: PyswarmCli):
+    assert methods(await stack("deploy", SHOP % (1, 1))) == []
+    results = [await stack(command, SHOP % (2, 2)) for command in ("plan", "deploy")]
+    results += [await pyswarm("stack", command, "--detach", "shop") for command in ("rollback", "restart")]
+    for result in results:
+        assert methods(result) == LINES
+        assert result.stderr.count("shop_db is down while it restarts") == 1
+
+
+async def test_policy_swarm_prints_no_plan(stack):
+    await stack("deploy", SHOP % (1, 1), policy="swarm")
+    for command in ("plan", "deploy"):
+        result = await stack(command, SHOP % (2, 2), policy="swarm")
+        assert (methods(result), outages(result)) == ([], [])
+
+
+async def test_client_finds_the_outage_for_an_older_cluster(stack, cluster: MemoryCluster, monkeypatch):
+    monkeypatch.setattr(releases, "LEVEL_0_6", cluster.cluster.level + 1)
+    await stack("deploy", SHOP % (1, 1))
+    (line,) = outages(await stack("deploy", SHOP % (2, 2)))
+    assert line.startswith("! shop_db is down while it restarts: volume shop_data allows one writer")
+    assert not any(release.options.may_stop_first for release in cluster.store.all(Release))
+
+
+async def test_plan_covers_an_image_that_is_not_built_yet(stack, tmp_path):
+    await stack("deploy", SHOP % (1, 1))
+    folder = tmp_path / "web"
+    folder.mkdir()
+    (folder / "Dockerfile").write_text("FROM scratch\n")
+    result = await stack("plan", (SHOP % (2, 2)).replace('image: "web:2"', f'build: "{folder}"'))
+    assert methods(result) == LINES, result.stderr
+    assert "no node" not in result.stderr
+
+
+async def test_unplaceable_task_is_a_warning(stack):
+    await stack("deploy", web(1))
+    for command, code in (("plan", 2), ("deploy", 0)):
+        result = await stack(command, web(1, placement={"constraints": ["node.labels.dsik==ssd"]}))
+        (line,) = outages(result)
+        assert line.startswith("! no node could run a new task of shop_web: ")
+        assert line.endswith("no node meets node.labels.dsik==ssd")
+        assert result.exit == code
+
+
+async def test_lack_of_room_is_an_outage_unless_the_file_has_an_order(stack, cluster: MemoryCluster):
+    (node,) = cluster.nodes.values()
+    resources = {"reservations": {"cpus": str(node.description.resources.nano_cpus / 10**9)}}
+    await stack("deploy", web(1, resources=resources))
+    ordered = await stack("plan", web(2, resources=resources, update_config={"order": "start-first"}))
+    assert outages(ordered) == ["! no node has room for a new task of shop_web"]
+    assert outages(await stack("deploy", web(2, resources=resources))) == [
+        "! shop_web is down while it restarts: the nodes have no room for one more task. Add a node, or lower "
+        "`deploy.resources.reservations`"
+    ]
+
+
+async def test_main_service_has_a_line_if_only_its_sidecar_changes(stack):
+    text = "services: {app: {image: app}, logs: {image: 'logs:%s', network_mode: 'service:app'}}"
+    await stack("deploy", text % 1)
+    result = await stack("deploy", text % 2)
+    assert sorted(line.partition(",")[0] for line in methods(result)) == [
+        "shop_app: stop-first",
+        "shop_logs: stop-first",
+    ]
+    assert outages(result) == [], "a worker has no clients"
+
+
+async def test_line_names_backups_and_room():
+    plan = {"Method": "batches", "Why": "it has sidecars", "Awaits": ["db"], "Follows": ["db", "api"]}
+    release = {"Services": [{"Name": "web", "Plan": plan}], "Backups": [{"Volume": "data"}]}
+    assert list(plan_lines(release)) == [
+        "web: batches, because it has sidecars; waits for the backup of data, db, room from api"
+    ]
+
+
+async def test_history_and_explanations_show_the_stored_stop_reason(stack, pyswarm: PyswarmCli, cluster: MemoryCluster):
+    await cluster.add_node("w1")
+    await stack("deploy", web(1, placement={"constraints": ["node.labels.old!=yes"]}))
+    (old,) = cluster.tasks.values()
+    changed = await pyswarm("node", "update", "--label-add", "old=yes", old.node_id)
+    assert "move to other nodes" in changed.stderr
+    for command in (
+        ("service", "history", "shop_web"),
+        ("service", "explain", "shop_web"),
+        ("task", "explain", old.id),
+    ):
+        assert "the node no longer meets its constraints" in (await pyswarm(*command)).stdout

@@ -38,6 +38,7 @@ OTHER_KEYS = {
     "*.Privileges.NoNewPrivileges": "Docker has the field since version 26",
     "services.PreviousSpec": "pyswarm keeps the previous spec if an update changes nothing",
     "*.FeatureLevel": "only pyswarm has feature levels",
+    "tasks.StopReason": "only pyswarm stores why it has stopped a task",
     "*.Revision": "only pyswarm has versions of secrets and configs",
     "tasks.NodeID": "recorded before the task was placed",
     "tasks.Status.ContainerStatus": "recorded before the container was made",

@@ -23,7 +23,9 @@ async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
     def fail(tx: Transaction) -> None:
         (task,), (service,) = tx.tasks(), tx.services()
         task = tx.change(task, status=replace(task.status, state=TaskState.FAILED, err="task: non-zero exit (127)"))
-        tx.change(service, update_status=UpdateStatus(UpdateState.PAUSED, message=f"update paused {early_end(task)}"))
+        tx.change(
+            service, update_status=UpdateStatus(UpdateState.PAUSED, message=f"update paused {early_end(task).text}")
+        )
 
     deploy = ("stack", "deploy", "--detach=false", "--resolve-image=never", "-c", str(file), "shop")
     async with pyswarm.on_a_terminal(*deploy) as terminal:

@@ -71,8 +71,9 @@ async def shop(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path) -> S
 
 
 async def test_deploy_names_only_what_changes_and_an_unchanged_stack_makes_no_release(shop: Shop):
-    heading, progress, end = (await shop.deploy(2)).stdout.splitlines()
+    heading, plan, progress, end = (await shop.deploy(2)).stdout.splitlines()
     assert (heading, progress) == ("Release 2 of shop: 1 service changes, 1 is unchanged", "shop_web: converged")
+    assert plan.startswith("shop_web: stop-first, because it names no port")
     assert end.startswith("Release 2 succeeded in ")
     assert (await shop.deploy(2)).stdout == "No changes.\n"
     assert (await shop.pyswarm("stack", "releases", "-q", "shop")).stdout == "2\n1\n"

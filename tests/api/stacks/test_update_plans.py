@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from core.levels import LEVEL_0_5
 from core.model import Release
-from pyswarm.client.deployment import releases
 from pyswarm.client.texts.plans import plan_lines
 from tests.api.stacks.test_side_effects import outages, stack
 from tests.support.commands.docker_cli import Result
@@ -51,8 +51,8 @@ async def test_policy_swarm_prints_no_plan(stack):
         assert (methods(result), outages(result)) == ([], [])
 
 
-async def test_client_finds_the_outage_for_an_older_cluster(stack, cluster: MemoryCluster, monkeypatch):
-    monkeypatch.setattr(releases, "LEVEL_0_6", cluster.cluster.level + 1)
+async def test_client_finds_the_outage_for_an_older_cluster(stack, cluster: MemoryCluster):
+    await cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_5))
     await stack("deploy", SHOP % (1, 1))
     (line,) = outages(await stack("deploy", SHOP % (2, 2)))
     assert line.startswith("! shop_db is down while it restarts: volume shop_data allows one writer")
@@ -117,7 +117,7 @@ async def test_history_and_explanations_show_the_stored_stop_reason(stack, pyswa
     changed = await pyswarm("node", "update", "--label-add", "old=yes", old.node_id)
     assert "move to other nodes" in changed.stderr
     for command in (
-        ("service", "history", "shop_web"),
+        ("service", "history", "--since=1", "shop_web"),
         ("service", "explain", "shop_web"),
         ("task", "explain", old.id),
     ):

@@ -52,7 +52,9 @@ def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Itera
     if new.spec != old.spec:
         # There is no text if, for example, only the order of the environment variables has changed.
         changed = ("; ".join(_spec_changes(old, new, network_names)) or "settings") + _author(new)
-        if status.state is UpdateState.ROLLBACK_STARTED:
+        # A rollback completes in the same change if the old tasks have never stopped.
+        is_instant = status.state is UpdateState.ROLLBACK_COMPLETED and status != old.update_status
+        if status.state is UpdateState.ROLLBACK_STARTED or is_instant:
             # A revert has the status of a manual rollback, which leaders of all versions act on.
             is_revert = new.release is not None and new.release.is_revert and new.release != old.release
             yield Step("rolled back", changed if is_revert else f"{status.message}: {changed}")

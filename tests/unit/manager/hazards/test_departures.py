@@ -41,7 +41,8 @@ def change_of(cluster: SmallCluster, node_id: str, spec: NodeSpec) -> Proposal:
 @pytest.mark.parametrize("service", [web("slow:3"), worker(), worker(2)], ids=["start-first", "single", "two"])
 def test_warning_matches_the_outcome(service: ServiceSpec, spec: NodeSpec, has_other_node: bool, is_safe: bool):
     site = Stalling()
-    site.change_node("node-1", spec=DRAINED)
+    site.change_node("node-0", spec=NodeSpec(), role=Role.WORKER)
+    site.change_node("node-1", spec=DRAINED, role=Role.WORKER)
     (site.deploy if is_safe else site.create)(on_workers(service))
     site.run(10)
     if has_other_node:
@@ -64,8 +65,8 @@ def test_warning_matches_the_outcome(service: ServiceSpec, spec: NodeSpec, has_o
 
 
 def test_unrelated_label_has_no_warning():
-    site = deployed(on_workers(web(replicas=2)))
-    assert not codes(site, change_of(site, "node-0", NodeSpec(labels={"rack": "1"})))
+    site = deployed(on_workers(web()))
+    assert not codes(site, change_of(site, site.only("web").node_id, NodeSpec(labels={"rack": "1"})))
 
 
 def test_promotion_names_the_database_that_it_stops():

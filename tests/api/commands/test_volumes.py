@@ -310,8 +310,9 @@ async def test_drain_says_that_the_volume_stays(pyswarm, nodes):
 async def test_drain_warns_if_a_task_starts_elsewhere_without_its_data(pyswarm, nodes):
     await pyswarm("update", "--volume-placement", "prefer")
     drained = await pyswarm("node", "update", "--availability", "drain", "w1")
-    before, after = drained.stderr.splitlines()
+    before, outage, after = drained.stderr.splitlines()
     assert before.endswith("tasks of shop_db start elsewhere WITHOUT it")
+    assert outage == "WARNING: down for a moment, while the tasks on w1 move: shop_db"
     assert after.startswith("WARNING: volume shop_data started on w2 without its data")
 
 

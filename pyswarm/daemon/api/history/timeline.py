@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model import (
+    Availability,
     Certificate,
     DataLeft,
     HostPath,
@@ -34,6 +35,8 @@ from pyswarm.daemon.api.history.service_changes import Step, created, removed, s
 from pyswarm.daemon.api.history.volume_changes import failed_runs, folder_steps, left_step, stop_reason, volume_steps
 from pyswarm.daemon.api.history.workload_changes import new_records, record_step, records_of, time_of
 
+_AFTER_LOSS = (StopReason.NODE_DOWN, StopReason.DRAIN, StopReason.VOLUME_CHANGED)
+"""On a node that is down, these stops only end the wait for it."""
 _FOR_VOLUMES = (StopReason.VOLUME_MOVE, StopReason.VOLUME_RESTORE, StopReason.BACKUP)
 _KILLED = "killed"
 _REPLACED_WITHIN = 5 * SECOND
@@ -251,8 +254,9 @@ class _Past:
         """Return why the managers have stopped a task that had not ended."""
         node = self._nodes.get(task.node_id)
         reason = task.stop_reason or (reason_to_vacate(node) if task.node_id else None)
-        if reason == StopReason.DRAIN and node is not None and node.status.state is NodeState.DOWN:
-            return "the node is down and drained"
+        if reason in _AFTER_LOSS and node is not None and node.status.state is NodeState.DOWN:
+            is_drained = node.spec.availability is Availability.DRAIN
+            return "the node is down and drained" if is_drained else stop_text(StopReason.NODE_DOWN)
         if task.stop_reason in ("", *_FOR_VOLUMES):
             for claim in task.volumes:
                 if claim.name in self._volumes and (text := stop_reason(self._volumes[claim.name])):

@@ -12,6 +12,8 @@ from pyswarm.dashboard.views.reasons import with_commands
 
 DETACH = ("--detach",)
 _HARMLESS = (HazardCode.MOVED, HazardCode.LEFT_OVER)
+_HARMLESS_IN_DRAIN = (*_HARMLESS, HazardCode.RESTARTED)
+"""To restart tasks on other nodes is the purpose of a drain."""
 
 
 class Rollback(NamedTuple):
@@ -40,7 +42,8 @@ class Plan:
     """Set in place of `proposal`, which follows from a dry run."""
 
     def with_hazards(self, hazards: Sequence[api.Hazard]) -> "Plan":
-        is_harmful = any(hazard["Code"] not in _HARMLESS for hazard in hazards)
+        harmless = _HARMLESS_IN_DRAIN if "UpdatedNode" in (self.proposal or {}) else _HARMLESS
+        is_harmful = any(hazard["Code"] not in harmless for hazard in hazards)
         warnings = dict.fromkeys(hazard["Message"] for hazard in hazards)
         return replace(self, notes=[*warnings, *self.notes], is_risky=self.is_risky or is_harmful)
 

@@ -32,9 +32,9 @@ GUARDS: Mapping[StopReason, tuple[Guard, ...]] = {
     StopReason.RESOURCES: (guards.running_job,),
     StopReason.ENCRYPTION: (guards.running_job,),
     StopReason.NODE_DOWN: (guards.grace_period, guards.local_data, guards.successor),
-    StopReason.VOLUME_MOVE: (guards.quorum, guards.running_job, guards.running_release),
+    StopReason.VOLUME_MOVE: (guards.quorum, guards.running_job, guards.running_release, guards.node_for_restart),
     StopReason.VOLUME_RESTORE: (guards.quorum, guards.running_job),
-    StopReason.BACKUP: (guards.quorum, guards.running_job, guards.running_release, guards.restart_in_place),
+    StopReason.BACKUP: (guards.quorum, guards.running_job, guards.running_release, guards.node_for_restart),
     # A user has asked for these stops.
     StopReason.SCALED_DOWN: (),
     StopReason.TEAM: (),

@@ -7,13 +7,13 @@ from itertools import islice
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.model import RestartCondition, Service, Task, TaskState, UpdateConfig
+from core.model import RestartCondition, Service, Task, TaskState, UpdateConfig, Volume, VolumeTransfer
 from core.settings.labels import STACK
 from core.settings.stops import StopReason
 from manager.queries import members
 from manager.queries.bindings import stays_with_data
 from manager.queries.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
-from manager.queries.nodes import may_return_soon, must_leave
+from manager.queries.nodes import hostname_of, may_return_soon, must_leave
 from manager.queries.releases import is_being_released, services_of
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import (
@@ -32,7 +32,7 @@ from manager.queries.tasks import (
 )
 from manager.queries.update_order import has_local_data, is_safe, may_run_twice, moves_start_first
 from manager.queries.waits import may_still_run, restart_condition, runs_to_its_end
-from manager.scheduler.verdicts import could_replace, fits_any_node
+from manager.scheduler.verdicts import could_replace, fits_any_node, objections_on
 from manager.state.store import Slot, View
 
 ROOM_WAIT = 5 * SECOND
@@ -98,15 +98,19 @@ def running_release(stop: Stop) -> Wait | None:
     return None
 
 
-def restart_in_place(stop: Stop) -> Wait | None:
-    """Keep a task whose node could not start it again."""
+def node_for_restart(stop: Stop) -> Wait | None:
+    """Keep a task that could not start again: on the node to which its volume moves, or else on its own."""
     view, task = stop.view, stop.task
     if not is_safe(view, stop.service):
         return None
     example = replace(example_task(service_for(stop.service, task)), slot=task.slot)
-    if could_replace(view, example, task):
+    transfer = _active_transfer(stop)
+    target = view.node(transfer.to_node) if transfer else None
+    fits = could_replace(view, example, task) if target is None else not objections_on(view, example, target)
+    if fits:
         return None
-    return Wait(Awaited.NODE, f"task {label_of(view, task)} could not start again on its node")
+    place = "its node" if target is None else hostname_of(target)
+    return Wait(Awaited.NODE, f"task {label_of(view, task)} could not start again on {place}")
 
 
 def quorum(stop: Stop) -> Wait | None:
@@ -114,8 +118,8 @@ def quorum(stop: Stop) -> Wait | None:
     reason = members.why_needed(stop.view, stop.task)
     if not reason:
         return None
-    transfers = (volume.transfer for volume in members.volumes_of(stop.view, stop.service, stop.task.slot))
-    if any(transfer.is_active and transfer.is_forced for transfer in transfers if transfer):
+    transfer = _active_transfer(stop)
+    if transfer is not None and transfer.is_forced:
         return None
     return Wait(Awaited.QUORUM, reason)
 
@@ -207,6 +211,13 @@ def last_task(stop: Stop) -> Wait | None:
     if any(serves(stop.view, task) for task in others) or not any(_restarting_slots(stop)):
         return None
     return Wait(Awaited.OTHER_TASKS, "it is the last task that serves, and another replica is still starting")
+
+
+def _active_transfer(stop: Stop) -> VolumeTransfer | None:
+    group = (stop.task, *tasks_beside(stop.view, stop.task))
+    volumes = (stop.view.get(Volume, claim.volume_id) for member in group for claim in member.volumes)
+    transfers = (volume.transfer for volume in volumes if volume and volume.transfer)
+    return next((transfer for transfer in transfers if transfer.is_active), None)
 
 
 def _until_end_of(view: View, task: Task) -> Wait:

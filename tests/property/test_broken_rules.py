@@ -82,7 +82,7 @@ def duplicate_tasks(patch: pytest.MonkeyPatch) -> None:
 
 def tasks_on_lost_nodes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(replicated, "must_leave", lambda node: False)
-    patch.setattr(global_services, "must_leave", lambda node: False)
+    patch.setattr(global_services, "reason_to_vacate", lambda node: None)
 
 
 def tasks_on_drained_nodes(patch: pytest.MonkeyPatch) -> None:
@@ -156,7 +156,7 @@ def early_task_deletion(patch: pytest.MonkeyPatch) -> None:
 
 
 def tasks_of_removed_services(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(reaper, "want", lambda tx, task, desired: None)
+    patch.setattr(reaper, "stop", lambda tx, task, reason, removes: None)
 
 
 def unlimited_history(patch: pytest.MonkeyPatch) -> None:
@@ -308,7 +308,7 @@ def test_simulation_detects_broken_rule(
 
 def overlapping_writers(patch: pytest.MonkeyPatch) -> None:
     """Let start-first updates start a second container on a volume."""
-    patch.setattr(update_status, "exclusive_volumes", lambda view, service: [])
+    patch.setattr(update_status, "is_exclusive", lambda view, service: False)
     patch.setattr(rules, "must_wait", lambda task, claim, other: False)
 
 

@@ -24,14 +24,14 @@ from core.settings.volumes import HOMES, RSYNC
 from manager.queries import members
 from manager.queries.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
 from manager.queries.mounts import mounted_by
-from manager.queries.nodes import has_feature, hostname_of, is_lost, is_silent, is_usable, name_of_node
+from manager.queries.nodes import has_feature, hostname_of, is_lost, is_usable, may_return_soon, name_of_node
 from manager.queries.tasks import example_task, is_dead, is_live
 from manager.queries.teams import is_open_to
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from manager.stops.gate import why_users_must_stay
-from manager.stops.guards import Wait
+from manager.stops.guards import Awaited, Wait
 from manager.storage.volumes import advice
 from manager.storage.volumes.homes import is_missing, next_generation
 
@@ -289,10 +289,7 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
         fail(tx, transfer, "the volumes' copies are of different times: try again, or choose a backup with --from", now)
         return
     step = TransferStep(transfer.step + 1)
-    if step is TransferStep.STOPPING and not transfer.is_forced and (reason := _why_needed(tx, volumes)):
-        fail(tx, transfer, reason, now)  # another member has failed during the copy
-        return
-    if step is TransferStep.STOPPING and (is_silent(tx.node(transfer.to_node)) or wait_of(tx, transfer)):
+    if step is TransferStep.STOPPING and not _may_stop_tasks(tx, transfer, volumes, now):
         return
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE
@@ -302,6 +299,19 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
         if own.step is TransferStep.COPYING and not own.is_move:
             own = _with_result(own, progress_of(tx, volume))
         tx.update(replace(arrived, transfer=replace(own, step=step, step_at=now)))
+
+
+def _may_stop_tasks(tx: Transaction, transfer: VolumeTransfer, volumes: Sequence[Volume], now: int) -> bool:
+    """Return whether the gate lets the tasks stop. Fail the transfer if the wait may never end."""
+    target = tx.node(transfer.to_node)
+    if target is not None and may_return_soon(target):
+        return False
+    wait = wait_of(tx, transfer)
+    if wait is not None and wait.awaited is Awaited.QUORUM:  # another member has failed during the copy
+        fail(tx, transfer, _why_needed(tx, volumes), now)
+    elif wait is not None and wait.awaited is Awaited.NODE:
+        fail(tx, transfer, wait.text, now)
+    return wait is None
 
 
 def reason_to_stop(transfer: VolumeTransfer) -> StopReason:

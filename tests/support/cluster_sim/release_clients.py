@@ -133,7 +133,10 @@ class ClientRules:
             return
         if task.is_leaving or self._is_taken_by_fault(task):
             return
-        assert service.trial is None, f"the old task {task.id} stops during a switch"
+        if service.trial is not None:  # a second deployment keeps the version that has the clients, and no older one
+            kept = service.previous_spec.task
+            is_kept = (task.spec.container, task.spec.force_update) == (kept.container, kept.force_update)
+            assert not is_kept, f"the old task {task.id} stops during a switch"
         others = self._store.tasks_of_slot(service.id, task.slot)
         is_surplus = any(is_live(other) and other.status.state is TaskState.RUNNING for other in others)
         wanted = service.spec.task

@@ -6,6 +6,7 @@ from enum import StrEnum
 class StopReason(StrEnum):
     ENDED = "ended"
     UPDATE = "update"
+    SWITCHED = "switched"
     UNDONE = "undone"
     CANARY_ENDED = "canary-ended"
     REPLACED = "replaced"
@@ -33,6 +34,7 @@ class StopReason(StrEnum):
 _TEXTS: dict[str, str] = {
     StopReason.ENDED: "it has ended by itself",
     StopReason.UPDATE: "replaced by a task with the new settings",
+    StopReason.SWITCHED: "replaced by a task with the new settings",
     StopReason.UNDONE: "its update was undone or replaced",
     StopReason.CANARY_ENDED: "its canary update has ended",
     StopReason.REPLACED: "its replacement has taken over",

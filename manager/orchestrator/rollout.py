@@ -227,7 +227,10 @@ class Rollout:
         current = _current_tasks(check)
         if not current:
             self._included.add(check.slot)
-            return self._with_outdated_task(check)
+            state = self._with_outdated_task(check)
+            if len(check.live) > 1:
+                state.traits.add(Trait.OVERLAPPING)
+            return state
         is_ready = group_serves if len(check.live) > 1 else _has_started
         running = next((task for task in current if is_ready(check.tx, task)), None)
         kept = running or current[0]

@@ -2,7 +2,7 @@
 
 from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import Service, ServiceMode, ServiceSpec, Silence, Task, UpdateOrder
-from core.settings.releases import Method
+from core.settings.releases import Action, Method
 from core.settings.service import settings_of
 from manager.queries.bindings import exclusive_volumes
 from manager.queries.clients import listens
@@ -59,7 +59,8 @@ def planned_order(view: View, service: Service) -> UpdateOrder | None:
     if member is None or member.plan is None or not member.plan.method:
         return None
     stops_first = member.plan.method == Method.STOP_FIRST
-    if stops_first and member.plan.lacks_room:
+    has_begun = member.action == Action.KEEP or (service.release is not None and service.release.id == release.id)
+    if stops_first and member.plan.lacks_room and has_begun:
         return UpdateOrder.STOP_FIRST  # a revert has no more room
     if not has_mark(release, service) or release.cause is not None:
         return None

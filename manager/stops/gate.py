@@ -23,7 +23,8 @@ from manager.stops.guards import Guard, Stop, Wait
 
 GUARDS: Mapping[StopReason, tuple[Guard, ...]] = {
     StopReason.UPDATE: (guards.quorum_unless_repair, guards.successor, guards.last_task),
-    StopReason.UNDONE: (guards.old_version,),
+    StopReason.SWITCHED: (guards.other_version,),
+    StopReason.UNDONE: (guards.other_version,),
     StopReason.REPLACED: (guards.successor,),
     StopReason.REBALANCE: (guards.running_job, guards.successor, guards.last_task),
     # The control API refuses a drain or a label that a quorum forbids, unless the user forces it.

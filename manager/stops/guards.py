@@ -12,6 +12,7 @@ from core.settings.labels import STACK
 from core.settings.stops import StopReason
 from manager.queries import members
 from manager.queries.bindings import stays_with_data
+from manager.queries.clients import is_switching
 from manager.queries.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
 from manager.queries.nodes import hostname_of, may_return_soon, must_leave
 from manager.queries.releases import is_being_released, services_of
@@ -150,15 +151,15 @@ def own_spec(stop: Stop) -> Wait | None:
     return Wait(Awaited.RELEASE, "no task has taken over with the release's new constraints")
 
 
-def old_version(stop: Stop) -> Wait | None:
-    """Keep a new task of a switch if faults have taken all old ones. One on a silent node still counts."""
+def other_version(stop: Stop) -> Wait | None:
+    """Keep a task of a switch if faults have taken all of the other version. One on a silent node still counts."""
     view = stop.view
-    if not stop.task.is_on_trial or not serves(view, stop.task):
+    if not is_switching(stop.service) or not serves(view, stop.task):
         return None
-    old = (task for task in view.tasks_of_service(stop.service.id) if not task.is_on_trial)
-    if any(condition_of(view, task) in MAY_SERVE and may_still_run(view, task) for task in old):
+    others = (task for task in view.tasks_of_service(stop.service.id) if task.is_on_trial != stop.task.is_on_trial)
+    if any(condition_of(view, task) in MAY_SERVE and may_still_run(view, task) for task in others):
         return None
-    return Wait(Awaited.OTHER_TASKS, "no task of the old version serves")
+    return Wait(Awaited.OTHER_TASKS, "no task of the other version serves")
 
 
 def grace_period(stop: Stop) -> Wait | None:

@@ -5,7 +5,7 @@ it, and its secrets, configs, networks and images are kept. Each end changes the
 transaction, because the routers must never see tasks of both specs without a share.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from core.ids import IdSource
@@ -29,7 +29,7 @@ from manager.queries.clients import is_switched, is_switching
 from manager.queries.conditions import RUNS, Condition, condition_of
 from manager.queries.releases import has_same_settings
 from manager.queries.route_owners import route_conflict
-from manager.queries.tasks import is_wanted, neighbours, new_task, replaces_tasks, replicas_of
+from manager.queries.tasks import is_wanted, neighbours, new_task, replaces_tasks
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 
@@ -123,8 +123,9 @@ def promote(tx: Transaction, service: Service, reason: str, now: int) -> None:
 
 
 def _keep_new_tasks(tx: Transaction, service: Service) -> None:
-    tasks = list(tx.tasks_of_service(service.id))
-    new_tasks = [task for task in tasks if task.is_on_trial and is_wanted(task)]
+    new_tasks = [task for task in tx.tasks_of_service(service.id) if task.is_on_trial and is_wanted(task)]
+    if is_switching(service):
+        _stop_old_tasks_without_clients(tx, service, {task.slot for task in new_tasks})
     starts_first = config_of(tx, service).order is UpdateOrder.START_FIRST
     for task in new_tasks:
         if condition_of(tx, task) in (*RUNS, Condition.SILENT):
@@ -134,11 +135,13 @@ def _keep_new_tasks(tx: Transaction, service: Service) -> None:
         else:
             # With stop-first, the rolling update would stop the old tasks of all such slots at once.
             stop(tx, task, _reason_to_end(service))
-    slots = {task.slot for task in new_tasks}
-    if is_switched(service) and len(slots) >= replicas_of(service):
-        for task in tasks:
-            if task.slot not in slots:
-                stop(tx, task, StopReason.SCALED_DOWN, removes=True)
+
+
+def _stop_old_tasks_without_clients(tx: Transaction, service: Service, new_slots: Collection[int]) -> None:
+    """Stop the old tasks that would otherwise bring clients back to the old version when the switch ends."""
+    for task in [task for task in tx.tasks_of_service(service.id) if not task.is_on_trial]:
+        if is_switched(service) or condition_of(tx, task) is Condition.STARTING:
+            stop(tx, task, StopReason.SWITCHED, removes=task.slot not in new_slots)
 
 
 def _reason_to_end(service: Service) -> StopReason:

@@ -62,8 +62,8 @@ def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack, has_wa
 
 
 def without_order(stack: Stack, name: str) -> list[str]:
-    """Return the names of the services whose files leave the order of their updates to pyswarm."""
-    return [service_name(name, key) for key, table in stack.services.items() if "order" not in _update_config(table)]
+    """Return the names of the services whose files leave the order of their updates and rollbacks to pyswarm."""
+    return [service_name(name, key) for key, table in stack.services.items() if not _has_order(table)]
 
 
 def drop_default_orders(specs: Mapping[str, api.ServiceSpec]) -> None:
@@ -101,7 +101,7 @@ def _overlaps_as_server(spec: api.ServiceSpec, specs: Mapping[str, api.ServiceSp
 
 def _asks_for_batches(spec: api.ServiceSpec, table: Table) -> bool:
     """Return whether the file's `parallelism` or `delay` keeps some replicas from starting with the others."""
-    stated = _update_config(table)
+    stated = Section(table, "").section("deploy").section("update_config")
     if _is_single(spec) or not ("parallelism" in stated or "delay" in stated):
         return False
     parallelism = spec["UpdateConfig"].get("Parallelism", 1)
@@ -109,8 +109,9 @@ def _asks_for_batches(spec: api.ServiceSpec, table: Table) -> bool:
     return parallelism > 0 and (parallelism < replicas or autoscale.LABEL in spec["Labels"])
 
 
-def _update_config(table: Table) -> Section:
-    return Section(table, "").section("deploy").section("update_config")
+def _has_order(table: Table) -> bool:
+    deploy = Section(table, "").section("deploy")
+    return "order" in deploy.section("update_config") or "order" in deploy.section("rollback_config")
 
 
 def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:

@@ -10,7 +10,7 @@ from pyswarm.client.compose.load import load
 from pyswarm.client.compose.networks import network_bodies
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.deployment.groups import prerequisites
-from pyswarm.client.deployment.safe_defaults import with_safe_defaults
+from pyswarm.client.deployment.safe_defaults import with_safe_defaults, without_order
 from pyswarm.daemon.wire.networks import read_network_spec
 from pyswarm.daemon.wire.service import read_service_spec
 from tests.support.cluster_sim.mixed.specs import GOOD_IMAGES, HOST, PORT, STACK, Image
@@ -69,8 +69,8 @@ class Project:
         after = prerequisites({body["Name"]: body for body in bodies})
         wanted = tuple(WantedService(read_service_spec(body), tuple(after[body["Name"]])) for body in bodies)
         networks = tuple(map(read_network_spec, network_bodies(stack, STACK)[0]))
-        without_order = tuple(f"{STACK}_{key}" for key in services if "update_config" not in services[key]["deploy"])
-        return ReleaseRequest(STACK, request_for(may_stop_first=without_order).options, wanted, networks, prune=True)
+        options = request_for(may_stop_first=tuple(without_order(stack, STACK))).options
+        return ReleaseRequest(STACK, options, wanted, networks, prune=True)
 
     def _add_web(self) -> None:
         web = self._add_server("web", self._rng.choice([1, 1, 1, 2, 2, 3]))

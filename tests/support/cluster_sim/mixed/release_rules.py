@@ -113,7 +113,9 @@ class ReleaseRules:
         self._reached = version
 
     def _may_return(self, task: Task, before: list[Task], after: list[Task]) -> bool:
-        if version_of(task.spec) in self._restored or self._world.newest_release().state == State.REVERTING:
+        release = self._world.newest_release()
+        goes_back = release.state == State.REVERTING or (release.is_rollback and release.state == State.RUNNING)
+        if goes_back or version_of(task.spec) in self._restored:
             return True
         # In an update in batches, an old task serves again when its node is back.
         only_joins = {item.id for item in before} <= {item.id for item in after}

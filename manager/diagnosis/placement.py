@@ -10,8 +10,19 @@ from manager.orchestrator.start_conditions import is_blocked
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait
 from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
-from manager.queries.tasks import example_task, host_of, is_live, may_have, neighbours, newest, satisfies, was_placed
+from manager.queries.tasks import (
+    example_task,
+    host_of,
+    is_live,
+    is_wanted,
+    may_have,
+    neighbours,
+    newest,
+    satisfies,
+    was_placed,
+)
 from manager.queries.update_order import ORDERED
+from manager.queries.waits import may_still_run
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import View
 from manager.storage.paths.advice import access_of
@@ -141,6 +152,8 @@ def blocking_task(view: View, waiting: Iterable[Task]) -> str:
     task, old = next(pairs, (None, None))
     if task is None or old is None or not could_replace(view, task, old):
         return ""
+    if any(not is_wanted(other) and may_still_run(view, other) for other in view.tasks_of_service(task.service_id)):
+        return ""  # a task that is stopping may make room
     return (
         f"the old task {old.name} has to stop before the new one can start on {host_of(view, old)}: "
         f"to stop the old task first, run `pyswarm service update --update-order stop-first {task.service_name}`"

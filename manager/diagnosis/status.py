@@ -14,7 +14,6 @@ from manager.diagnosis.remedies import has_failed
 from manager.diagnosis.service import of_service
 from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.restart import is_filled
-from manager.orchestrator.rollout import goes_on_without
 from manager.orchestrator.update_status import failure_message, state_of
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.finding import ADVISORIES, Finding
@@ -33,6 +32,7 @@ from manager.queries.tasks import (
     newest,
     replicas_of,
 )
+from manager.queries.update_order import goes_on_without
 from manager.queries.waits import runs_to_its_end
 from manager.state.store import View
 from manager.trials.canary import awaited

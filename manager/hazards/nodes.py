@@ -63,6 +63,8 @@ def _with_departures(of_data: Sequence[Hazard], leaving: Sequence[Departure], no
         names = {item.service.spec.name for item in leaving if item.fate is fate}
         if code is HazardCode.STOPPED:
             names -= stopped
+        elif fate is Fate.MOVES:  # the warning that tasks of the service stop would contradict this
+            names -= {item.service.spec.name for item in leaving if item.fate is Fate.LACKS_NODE}
         yield from for_services(code, text.format(names=listed(names), host=hostname_of(node)), names)
 
 

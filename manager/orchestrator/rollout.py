@@ -29,8 +29,7 @@ from manager.orchestrator.retries import backoff_end, is_excused
 from manager.orchestrator.slot_states import Phase, SlotState, SlotTable, Trait
 from manager.orchestrator.update_details import early_end, task_problem
 from manager.orchestrator.update_status import state_of
-from manager.queries import members
-from manager.queries.bindings import absent_volume, bindings_of
+from manager.queries.bindings import bindings_of
 from manager.queries.conditions import group_serves
 from manager.queries.nodes import is_usable, must_leave
 from manager.queries.sidecars import tasks_beside
@@ -48,6 +47,7 @@ from manager.queries.tasks import (
     suits_group,
     was_placed,
 )
+from manager.queries.update_order import goes_on_without
 from manager.queries.waits import is_awaited_to_complete, may_still_run
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import Slot, Transaction, View
@@ -296,7 +296,8 @@ class Rollout:
             state.check_at = deadline
             return state
         has_run_elsewhere = self._updated or self.slots.count(Phase.DELAYED, Phase.MONITORED)
-        if has_run_elsewhere and self._allowed_unplaced() > 0:
+        has_old_task = any(map(was_placed, check.live))
+        if has_run_elsewhere and not has_old_task and self._allowed_unplaced() > 0:
             return SlotState(Phase.EXCUSED)
         state.traits.add(Trait.OVERDUE)
         limit = format_duration(PLACEMENT_LIMIT)
@@ -358,15 +359,6 @@ class OrderedRollout(Rollout):
             if not any(may_still_run(check.tx, task) for task in check.live):
                 state.traits.add(Trait.UNSETTLED)  # its task waits for a node that is down
         return state
-
-
-def goes_on_without(view: View, service: Service, slot: Slot, is_rollback: bool) -> bool:
-    """Return whether an update or rollback can end although the slot waits for the node with its data.
-
-    Outside a release, the rollback of a service without a quorum waits, as in Swarm.
-    """
-    is_dispensable = (is_rollback and service.release is not None) or members.quorum_of(service) > 0
-    return is_dispensable and isinstance(slot, int) and absent_volume(view, service, slot) is not None
 
 
 def _current_tasks(check: SlotCheck) -> list[Task]:

@@ -73,9 +73,11 @@ def start_task(tx: Transaction, service: Service, task: Task) -> None:
 
 
 def _has_predecessor(tx: Transaction, task: Task) -> bool:
-    """Return whether another task of the slot should still run, or may still write to a bound volume."""
+    """Return whether another task of the slot should still run, or has to end first however long this takes."""
     for other in neighbours(tx, task):
         if is_live(other) and awaits_stop_of(task, other):
+            return True
+        if other.id == task.replaces and may_still_run(tx, other):
             return True
         if not is_live(other) and _may_write(tx, other):
             return True

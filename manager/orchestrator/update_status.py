@@ -39,6 +39,11 @@ def is_unfinished(service: Service) -> bool:
     return state_of(service) in (*ROLLING, *HALTED)
 
 
+def has_unfinished_revert(service: Service) -> bool:
+    """Return whether the service may still run the version of a failed release, although its spec is restored."""
+    return service.release is not None and service.release.is_revert and is_unfinished(service)
+
+
 def is_forward(service: Service) -> bool:
     """Return whether the service has an unfinished update that is no rollback."""
     return state_of(service) in (UpdateState.UPDATING, UpdateState.PAUSED)

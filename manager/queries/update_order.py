@@ -4,14 +4,15 @@ from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import Service, ServiceMode, ServiceSpec, Silence, Task, UpdateOrder
 from core.settings.releases import Action, Method
 from core.settings.service import settings_of
-from manager.queries.bindings import exclusive_volumes
+from manager.queries.bindings import absent_volume, exclusive_volumes
 from manager.queries.clients import listens
+from manager.queries.members import quorum_of
 from manager.queries.paths import is_only_place
 from manager.queries.releases import has_mark, safe_release_of
 from manager.queries.sidecars import members_of, tasks_beside
 from manager.queries.tasks import replicas_of
 from manager.queries.waits import silence_endured_by
-from manager.state.store import View
+from manager.state.store import Slot, View
 from manager.state.store.level import level_of
 
 ORDERED = "pyswarm.ordered"
@@ -86,3 +87,12 @@ def moves_start_first(view: View, service: Service, task: Task) -> bool:
 def has_local_data(view: View, task: Task) -> bool:
     """Return whether the task or one of its sidecars has a bound volume, or a path that only its node has."""
     return any(member.volumes or is_only_place(view, member) for member in (task, *tasks_beside(view, task)))
+
+
+def goes_on_without(view: View, service: Service, slot: Slot, is_rollback: bool) -> bool:
+    """Return whether an update or rollback can end although the slot waits for the node with its data.
+
+    Outside a release, the rollback of a service without a quorum waits, as in Swarm.
+    """
+    is_dispensable = (is_rollback and service.release is not None) or quorum_of(service) > 0
+    return is_dispensable and isinstance(slot, int) and absent_volume(view, service, slot) is not None

@@ -7,15 +7,25 @@ from itertools import islice
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.model import RestartCondition, Service, Task, TaskState, UpdateConfig, Volume, VolumeTransfer
-from core.settings.labels import STACK
+from core.model import (
+    Release,
+    RestartCondition,
+    Service,
+    Task,
+    TaskState,
+    UpdateConfig,
+    UpdateState,
+    Volume,
+    VolumeTransfer,
+)
+from core.settings.releases import ACTIVE
 from core.settings.stops import StopReason
 from manager.queries import members
 from manager.queries.bindings import stays_with_data
 from manager.queries.clients import is_switching
 from manager.queries.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
 from manager.queries.nodes import hostname_of, may_return_soon, must_leave
-from manager.queries.releases import is_being_released, services_of
+from manager.queries.releases import is_being_released, pending_backups, safe_release_of, services_of
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import (
     awaits_stop_of,
@@ -23,6 +33,7 @@ from manager.queries.tasks import (
     holds_slot,
     is_dead,
     is_dirty,
+    is_live,
     is_unplaceable,
     is_wanted,
     label_of,
@@ -31,7 +42,7 @@ from manager.queries.tasks import (
     satisfies,
     service_for,
 )
-from manager.queries.update_order import has_local_data, is_safe, may_run_twice, moves_start_first
+from manager.queries.update_order import goes_on_without, has_local_data, is_safe, may_run_twice, moves_start_first
 from manager.queries.waits import may_still_run, restart_condition, runs_to_its_end
 from manager.scheduler.verdicts import could_replace, fits_any_node, objections_on
 from manager.state.store import Slot, View
@@ -84,18 +95,24 @@ def running_job(stop: Stop) -> Wait | None:
 
 
 def running_release(stop: Stop) -> Wait | None:
-    """Keep a task that a migration of its stack may need, or that would restart with an unproved spec."""
+    """Keep a task during a release of its stack, whose migration would fail, and whose watch would count the errors.
+
+    Also keep one that would restart with an unproved spec.
+    """
     view, service, task = stop.view, stop.service, stop.task
-    if not is_being_released(view, service):
+    release = safe_release_of(view, service)
+    if release is None:
         return None
-    for other in services_of(view, service.spec.labels[STACK]).values():
-        is_one_shot = other.release is not None and other.release.is_one_shot
-        for run in view.tasks_of_service(other.id) if is_one_shot else ():
-            if condition_of(view, run) in RUNS:
-                return _until_end_of(view, run)
+    services = list(services_of(view, release.stack).values()) if release.state in ACTIVE else []
+    one_shots = (other for other in services if other.release is not None and other.release.is_one_shot)
+    for run in (run for other in one_shots for run in view.tasks_of_service(other.id)):
+        if condition_of(view, run) in RUNS:
+            return _until_end_of(view, run)
+    if services and not _cannot_await_release(stop, release, services):
+        return Wait(Awaited.RELEASE, f"release {release.number} of {release.stack} has to end first")
     # A successor without a node may wait for the move of its volume.
     if is_dirty(view, task, service_for(service, task)) and not any(map(is_unplaceable, _successors(stop))):
-        return Wait(Awaited.RELEASE, f"a release is about to replace task {label_of(view, task)}")
+        return Wait(Awaited.RELEASE, f"the update of task {label_of(view, task)} has not ended")
     return None
 
 
@@ -214,6 +231,17 @@ def last_task(stop: Stop) -> Wait | None:
     return Wait(Awaited.OTHER_TASKS, "it is the last task that serves, and another replica is still starting")
 
 
+def _cannot_await_release(stop: Stop, release: Release, services: Sequence[Service]) -> bool:
+    """Return whether the release may need this move or backup, or has a canary update, which can last for days."""
+    view = stop.view
+    if pending_backups(release) or must_leave(view.node(stop.task.node_id)):
+        return True
+    if any(service.trial is not None and not is_switching(service) for service in services):
+        return True
+    tasks = (task for service in services for task in view.tasks_of_service(service.id))
+    return any(is_live(task) and is_unplaceable(task) for task in tasks)
+
+
 def _active_transfer(stop: Stop) -> VolumeTransfer | None:
     group = (stop.task, *tasks_beside(stop.view, stop.task))
     volumes = (stop.view.get(Volume, claim.volume_id) for member in group for claim in member.volumes)
@@ -240,7 +268,7 @@ def _needs_successor(stop: Stop) -> bool:
         return False
     if stop.reason is StopReason.REBALANCE or _overlaps(stop):
         return True
-    if not may_still_run(view, task):
+    if not may_still_run(view, task) and not _update_awaits_node(stop):
         return False
     if stop.reason not in _MOVES:
         return is_safe(view, service)
@@ -249,6 +277,14 @@ def _needs_successor(stop: Stop) -> bool:
     if stop.reason is StopReason.DRAIN and has_local_data(view, task):
         return False
     return is_safe(view, service) or moves_start_first(view, service, task)
+
+
+def _update_awaits_node(stop: Stop) -> bool:
+    """Return whether the update has to wait for the task's node anyway, which is down and has its data."""
+    status = stop.service.update_status
+    is_rollback = status is not None and status.state is UpdateState.ROLLBACK_STARTED
+    is_skipped = goes_on_without(stop.view, stop.service, stop.task.slot, is_rollback)
+    return stays_with_data(stop.view, stop.task) and not is_skipped
 
 
 def _is_prepared(stop: Stop, task: Task) -> bool:
@@ -266,12 +302,10 @@ def _without_node(stop: Stop, unplaceable: Task) -> Wait | None:
     """Return the wait for a successor that no node can take. A drain has announced that it does not wait for long."""
     view = stop.view
     wait = Wait(Awaited.SUCCESSOR, f"no node can take its successor: {unplaceable.status.err}")
-    if not stops_without_successor(view, stop.service, stop.reason):
+    if not stops_without_successor(view, stop.service, stop.reason) or _may_get_node(stop, unplaceable):
         return wait
     deadline = (unplaceable.meta.created_at or stop.now) + ROOM_WAIT
-    if stop.now < deadline:
-        return replace(wait, check_at=deadline)
-    return wait if _may_get_node(stop, unplaceable) else None
+    return replace(wait, check_at=deadline) if stop.now < deadline else None
 
 
 def _may_get_node(stop: Stop, task: Task) -> bool:

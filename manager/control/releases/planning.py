@@ -24,7 +24,7 @@ from manager.control.releases.update_plan.plan import with_plans
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
-from manager.orchestrator.update_status import HALTED, state_of
+from manager.orchestrator.update_status import HALTED, has_unfinished_revert, state_of
 from manager.queries.releases import (
     Specs,
     changed_services,
@@ -186,7 +186,10 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
     has_new_credentials = spec.task.container.registry_auth != service.spec.task.container.registry_auth
     if has_new_credentials or not is_same_spec(spec, service.spec):
         return Action.UPDATE
-    is_due = spec.mode.is_job or not has_completed(view, service) if is_one_shot else state_of(service) in HALTED
+    if is_one_shot:
+        is_due = spec.mode.is_job or not has_completed(view, service)
+    else:
+        is_due = state_of(service) in HALTED or has_unfinished_revert(service)
     lacks_schedule = service.cron is None and bool(settings_of(spec).cron)  # an earlier version has stored it
     return Action.RUN if is_named and (is_due or service.halted or lacks_schedule) else Action.KEEP
 

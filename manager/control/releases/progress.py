@@ -16,7 +16,7 @@ from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
 from manager.orchestrator.restart import stop_limit
 from manager.orchestrator.rollout import DEFAULT_MONITOR
-from manager.orchestrator.update_status import config_of, is_unfinished
+from manager.orchestrator.update_status import config_of, has_unfinished_revert
 from manager.queries.clients import drain_timeout_of, is_switching, listens
 from manager.queries.conditions import serves
 from manager.queries.finding import ADVISORIES, OF_HOSTS
@@ -48,10 +48,8 @@ def needs_revert(release: Release, member: ReleasedService, service: Service | N
     """Return whether a reverting release, or one that it has superseded, has changed the service."""
     if has_mark(release, service, is_revert=True):
         return False
-    if has_mark(release, service):
+    if has_mark(release, service) or (service is not None and has_unfinished_revert(service)):
         return True
-    if service is not None and service.release is not None and service.release.is_revert and is_unfinished(service):
-        return True  # the revert of an earlier release has not ended
     return not is_same_spec(target_of(release, member, service), service.spec if service else None)
 
 

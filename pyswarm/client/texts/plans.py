@@ -36,5 +36,5 @@ def waits_of(release: api.Release, plan: api.UpdatePlan) -> str:
     awaited += plan.get("Awaits", ())
     awaited += [f"room from {name}" for name in plan.get("Follows", ()) if name not in awaited]
     if plan.get("Method") == Method.STOP_FIRST:
-        awaited.append("the pull of its image")
+        awaited.append("its image before the stop")
     return ", ".join(awaited)

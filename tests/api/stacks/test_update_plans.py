@@ -21,9 +21,9 @@ services:
 volumes: {data: {}}
 """
 LINES = [
-    "shop_db: stop-first, because volume shop_data allows one writer (pyswarm.volume.sharing); waits for the pull of "
-    "its image",
-    "shop_web: switch, because its old and new tasks can run side by side (pyswarm.update.switch); waits for shop_db",
+    "shop_db: stop-first, because volume shop_data allows one writer (pyswarm.volume.sharing); waits for its image "
+    "before the stop",
+    "shop_web: switch, because it is a server that may run twice (pyswarm.update.switch); waits for shop_db",
 ]
 
 

@@ -48,7 +48,7 @@ def method_for(change: GroupChange) -> UpdatePlan:
         return stop_first(change, *rule)
     if rule := next(_against_switch(change, change.before), None):
         return UpdatePlan(Method.BATCHES, *rule)
-    return UpdatePlan(Method.SWITCH, "its old and new tasks can run side by side", updates.SWITCH)
+    return UpdatePlan(Method.SWITCH, "it is a server that may run twice", updates.SWITCH)
 
 
 def stop_first(change: GroupChange, why: str, key: str) -> UpdatePlan:
@@ -156,7 +156,7 @@ def _by_old_tasks(change: GroupChange, before: Service) -> Iterator[_Rule]:
     if shared := shared_change(view, old, new):
         yield _Rule(f"a switch cannot {shared}")
     if not replaces_tasks(old.task, new.task):
-        yield _Rule("its tasks only need another node or address")
+        yield _Rule("its containers stay the same, and only its constraints or routes change")
 
 
 def _has_host_port(spec: ServiceSpec) -> bool:

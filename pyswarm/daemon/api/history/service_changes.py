@@ -10,6 +10,7 @@ from core.settings.labels import STOPPED
 from core.settings.service import settings_of
 from core.units import format_duration
 from core.words import pluralize
+from manager.orchestrator.update_details import details_of
 from pyswarm.common import api
 from pyswarm.common.spec_changes import changes, other_versions
 from pyswarm.daemon.wire.service import show_service_spec
@@ -57,7 +58,7 @@ def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Itera
         if status.state is UpdateState.ROLLBACK_STARTED or is_instant:
             # A revert has the status of a manual rollback, which leaders of all versions act on.
             is_revert = new.release is not None and new.release.is_revert and new.release != old.release
-            yield Step("rolled back", changed if is_revert else f"{status.message}: {changed}")
+            yield Step("rolled back", changed if is_revert else f"{details_of(status).summary}: {changed}")
         else:
             yield Step("changed", changed)
     elif ((old.trial or new.trial) and status.message != (old.update_status or UpdateStatus()).message) or (

@@ -94,6 +94,9 @@ class _Past:
         """The volumes that have changed, by name."""
         self._needs: tuple[Service | None, set[str]] = (None, set())
         self._stopped_at = _stop_times(changes)
+        changed = (event.object for entry in changes for event in entry.events)
+        self._replaced = {item.replaces for item in changed if isinstance(item, Task)}
+        """The ids of the tasks that stop before their successors start."""
         for event in reversed([event for entry in changes for event in entry.events]):
             self._undo(event)
 
@@ -242,9 +245,11 @@ class _Past:
         if now.state in ENDS and before.state not in ENDS:
             yield from _end(new)
         elif is_wanted(old) and not is_wanted(new) and before.state <= TaskState.RUNNING and self._service is not None:
-            yield Step(STOPPED, self._stop_reason(self._service, new))
+            reason = self._stop_reason(self._service, new)
+            yield Step(STOPPED, f"a successor that had not started: {reason}" if new.replaces else reason)
         elif new.is_leaving and not old.is_leaving:
-            yield Step("leaving", "it runs on until its replacement does")
+            end = "is prepared" if new.id in self._replaced else "does"
+            yield Step("leaving", f"it runs on until its replacement {end}")
         elif old.is_leaving and not new.is_leaving:
             yield Step("staying")
         if now.killed_after and not before.killed_after:

@@ -2,6 +2,7 @@
 
 from core.model import Node, Release, Task, Volume
 from core.settings.hazards import HazardCode
+from core.settings.releases import Method
 from core.settings.volumes import BACKUP_MODE
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
@@ -15,6 +16,8 @@ class Announcements:
         self._view = world.view
         self._warnings: dict[str, list[tuple[HazardCode, str]]] = {}
         """The warnings about the changes of each node, until these are undone."""
+        self._rebalances: dict[str, bool] = {}
+        """Whether the last rebalance of each service has announced an outage."""
 
     def warnings_about(self, node: Node) -> list[tuple[HazardCode, str]]:
         """Return what `node update` prints before it gives the node its new spec."""
@@ -22,6 +25,10 @@ class Announcements:
 
     def record(self, node_id: str, warnings: list[tuple[HazardCode, str]]) -> None:
         self._warnings.setdefault(node_id, []).extend(warnings)
+
+    def record_rebalance(self, name: str, starts_first: bool) -> None:
+        hazards = hazards_of(self._view, Proposal(rebalanced=[name], starts_first=starts_first))
+        self._rebalances[name] = any(hazard.code is HazardCode.RESTARTED for hazard in hazards)
 
     def withdraw(self, node_id: str) -> None:
         self._warnings.pop(node_id, None)
@@ -42,6 +49,9 @@ class Announcements:
             return operation
         if self._is_in_announced_update(task):
             return "a release"
+        rebalance = self._view.service(task.service_id).rebalance
+        if rebalance is not None and not rebalance.completed_at and self._rebalances[task.service_name]:
+            return "a rebalance"
         return "a node's change" if self._warns(task, HazardCode.RESTARTED, task.node_id) else ""
 
     def volume_operation_of(self, task: Task) -> str:
@@ -55,14 +65,26 @@ class Announcements:
         return ""
 
     def _is_in_announced_update(self, task: Task) -> bool:
-        """Return whether the plan of the release that has changed the task's service, or its sidecar, has an outage."""
+        """Return whether a release that has changed the task's service, or its sidecar, has announced an outage.
+
+        This includes its revert, which may be that of a release that has superseded it.
+        """
         for member in (task, *self._view.find(Task, "main", task.id)):
             service = self._view.service(member.service_id)
-            release = self._view.get(Release, service.release.id)
-            plans = [item.plan for item in release.services if item.name == task.service_name and item.plan]
-            if not is_current(member, service) and any(plan.has_outage for plan in plans):
+            last = self._view.get(Release, service.release.id)
+            first = last.previous + 1 if service.release.is_revert else last.number
+            releases = [item for item in self._view.all(Release) if first <= item.number <= last.number]
+            if not is_current(member, service) and any(self._plans_outage(item, task) for item in releases):
                 return True
         return False
+
+    def _plans_outage(self, release: Release, task: Task) -> bool:
+        """Stop-first means an outage, too, if the service has been scaled to one replica since the plan."""
+        member = next((item for item in release.services if item.name == task.service_name), None)
+        if member is None or member.plan is None:
+            return False
+        was_scaled = self._view.service(task.service_id).spec.replicas == 1 != member.replicas
+        return member.plan.has_outage or (member.plan.method == Method.STOP_FIRST and was_scaled)
 
     def _warns(self, task: Task, code: HazardCode, node_id: str) -> bool:
         return any(found is code and task.service_name in text for found, text in self._warnings.get(node_id, ()))

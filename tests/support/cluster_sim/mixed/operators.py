@@ -64,6 +64,7 @@ class Operators:
             if service.release is None or spec.mode is not ServiceMode.REPLICATED or spec.name == SIDECAR:
                 continue
             overlaps = not stops_first(spec) or (starts_first and spec.name == MIGRATION)
+            self._announcements.record_rebalance(spec.name, overlaps)
             with suppress(FailedPrecondition):  # the service is being updated
                 self._cluster.rebalance(service.id, 1, UpdateOrder.START_FIRST if overlaps else UpdateOrder.STOP_FIRST)
 
@@ -86,7 +87,7 @@ class Operators:
         warnings = self._announcements.warnings_about(replace(node, spec=spec))
         self._cluster.write(lambda tx: update_node(tx, node.id, node.meta.version, spec, ()))
         self._announcements.record(node.id, warnings)
-        for _, message in warnings:
+        for _, message in dict.fromkeys(warnings):
             self._story.tell(f"warning: {message}")
         if spec.role is not node.role:
             self._cluster.change_node(node.id, role=spec.role)  # the node has got its new certificate

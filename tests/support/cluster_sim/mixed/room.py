@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from core.model import Availability, Node, ServiceSpec, Task, TaskSpec, Volume
+from core.model import Availability, Node, ServiceSpec, Task, TaskSpec, TransferStep, Volume
 from tests.support.cluster_sim.mixed.specs import CPU, cpus_of, has_missing_path, stops_first
 from tests.support.cluster_sim.mixed.world import MixedWorld
 from tests.support.cluster_sim.volume_agent import names_of
@@ -62,7 +62,7 @@ def _nodes_with_data(world: MixedWorld, spec: TaskSpec, slot: int) -> list[Node]
     """Return the node that has or gets the slot's volume; all nodes if there is none."""
     for name in names_of(Task(spec=spec, slot=slot)):
         if volume := world.view.named(Volume, name):
-            is_moving = volume.transfer is not None and volume.transfer.is_active
+            is_moving = volume.transfer and volume.transfer.step in (TransferStep.STOPPING, TransferStep.FINISHING)
             return [world.view.node(volume.transfer.to_node if is_moving else volume.node_id)]
     return list(world.view.nodes())
 

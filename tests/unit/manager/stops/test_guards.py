@@ -228,6 +228,8 @@ def test_backup_waits_for_a_migration_for_the_update_and_for_a_paused_node():
     assert awaited() is Awaited.JOB
     site.run(7)
     assert awaited() is Awaited.RELEASE
+    site.run(15)
+    assert (site.running_images("worker"), awaited()) == (["large:9"], Awaited.RELEASE)
     site.finish(2)
     assert awaited() is None
     site.change_node(site.only("worker").node_id, spec=NodeSpec(availability=Availability.PAUSE))

@@ -25,6 +25,8 @@ class Destination(NamedTuple):
     """The ids of the only nodes that may take the task."""
     claimants: tuple[Task, ...] = ()
     """The tasks that must claim their data on the chosen node. The first one is the reason for `node_id`."""
+    next_node_id: str = ""
+    """The node to which the data of a waiting task is moving."""
 
 
 class Storage(Protocol):

@@ -30,6 +30,8 @@ class Nodes:
         """Tasks with equal claims share one object if they are placed one after another. This saves memory."""
         self._copies: dict[Group, dict[NodeInfo, int]] = {}
         self._changed: set[str] = set()
+        self._kept_room: dict[str, NodeInfo] = {}
+        """Maps the ids of tasks without a node to the nodes that keep room for them."""
         self.suspects: set[NodeInfo] = set()
         self.under_pressure: set[NodeInfo] = set()
         """The nodes that lack disk space, inodes, memory or process ids."""
@@ -148,6 +150,21 @@ class Nodes:
         info.hold(task.id, self._last_claim)
         if counts:
             self._change_load(info, claim.group, 1)
+
+    def keep_room(self, task: Task, node_id: str, requirements: Requirements) -> None:
+        """Reserve the resources of a waiting task on this node alone; on none if `node_id` is empty."""
+        info = self._nodes.get(node_id)
+        if self._kept_room.get(task.id) is info:
+            return
+        self.free_kept_room(task)
+        if info is not None:
+            self._kept_room[task.id] = info
+            self.place(task, info, requirements)
+
+    def free_kept_room(self, task: Task) -> None:
+        info = self._kept_room.pop(task.id, None)
+        if info is not None and self._nodes.get(info.id) is info:
+            self._release(info, task.id)
 
     def forget(self, task: Task) -> None:
         """Release the resources of a deleted task."""

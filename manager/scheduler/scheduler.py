@@ -123,6 +123,8 @@ class Scheduler:
                 for task in tx.tasks_of_node(item.id):
                     self._nodes.observe(task)
         elif isinstance(item, Task):
+            if deleted or item.desired_state >= TaskState.SHUTDOWN:
+                self._nodes.free_kept_room(item)
             if deleted:
                 self._nodes.forget(item)
                 self._queue.discard(item)
@@ -230,6 +232,7 @@ class Scheduler:
             return  # it gets its node together with the main task
         members = [task, *unplaced_sidecars(tx, task)]
         if len(members) == 1 and task.main is None and not task.replaces and not storage.concerns(tx, task):
+            self._nodes.free_kept_room(task)
             self._queue.add(task)
             return
         self._queue.discard(task)
@@ -251,6 +254,8 @@ class Scheduler:
         destination = storage.locate(tx, members, node_of_main, now)
         if destination.among is not None:
             batch.requirements = batch.requirements._replace(path_nodes=destination.among)
+        if task.main is None:
+            self._nodes.keep_room(task, destination.next_node_id, batch.requirements)
         replaced = _replaced_group(tx, task)
         if task.main is not None:
             found = self._beside_main(destination, batch, replaced, tx)

@@ -35,7 +35,8 @@ class VolumePlacement:
         bindings = _bindings(tx, task)
         for volume in (binding.volume for binding in bindings if binding.volume is not None):
             if reason := _why_locked(tx, volume):
-                return Destination(reason=WAITS + reason)
+                target = volume.transfer.to_node if volume.transfer and volume.transfer.is_active else ""
+                return Destination(reason=WAITS + reason, next_node_id=target)
         settled = [(item.volume, item.policy) for item in bindings if item.volume and _is_settled(tx, item.volume)]
         pinned = [volume for volume, policy in settled if policy.waits]
         # The policy `prefer` must not abandon data that a user has just brought to another node than the task's others.

@@ -33,6 +33,8 @@ class ReleaseRules:
         self._attempts: dict[int, _Attempt] = {}
         self._reached = 0
         """All visitors have got this version, or a newer one."""
+        self._last: list[Task] = []
+        """The tasks that have served the visitors last."""
         self._restored: set[int] = set()
         """The versions that reverts and rollbacks have asked for since the last success."""
         addresses.on_change.append(self._check_visitors)
@@ -111,12 +113,15 @@ class ReleaseRules:
                 "visitors return to an older version", f"{label_of(oldest)} after version {self._reached}", WEB
             )
         self._reached = version
+        self._last = after
 
     def _may_return(self, task: Task, before: list[Task], after: list[Task]) -> bool:
         release = self._world.newest_release()
         goes_back = release.state == State.REVERTING or (release.is_rollback and release.state == State.RUNNING)
         if goes_back or version_of(task.spec) in self._restored:
             return True
+        if all(item.id in self._world.containers.taken or self._faults.have_cut_off(item) for item in self._last):
+            return True  # faults have taken the new version, so only the old one can keep the site up
         # In an update in batches, an old task serves again when its node is back.
         only_joins = {item.id for item in before} <= {item.id for item in after}
         return only_joins and self._faults.affect(task.node_id)

@@ -23,6 +23,8 @@ from tests.support.servers.versions import RELEASES, unpack
 ROOTS = (store_pb2.StoreEntry, store_pb2.StoreSnapshotRecord)
 UNCHECKED = (raft_pb2.RaftEntry, raft_pb2.RaftCommand, raft_pb2.RaftSnapshotState)
 """Raft's own stored messages. Unlike stored objects, they are written without a check for newer values."""
+RENAMED = {"Service.canary": "Service.trial", "Task.is_canary": "Task.is_on_trial", "CanaryStatus.": "Trial."}
+"""Only the numbers of fields are stored, and these have kept theirs."""
 
 LIST_FIELDS = """
 import enum, json
@@ -60,7 +62,10 @@ def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
         check=True,
         capture_output=True,
     )
-    return {"level": request.param.level, **json.loads(done.stdout)}
+    listed = done.stdout.decode()
+    for former, present in RENAMED.items():
+        listed = listed.replace(f"v1.{former}", f"v1.{present}")
+    return {"level": request.param.level, **json.loads(listed)}
 
 
 def stored(*roots: Any) -> dict[str, Descriptor]:

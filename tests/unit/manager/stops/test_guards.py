@@ -234,3 +234,17 @@ def test_backup_waits_for_a_migration_for_the_update_and_for_a_paused_node():
     assert awaited() is None
     site.change_node(site.only("worker").node_id, spec=NodeSpec(availability=Availability.PAUSE))
     assert awaited() is Awaited.NODE
+
+
+def test_target_of_a_move_keeps_room_for_the_stopped_task():
+    cluster = VolumeCluster()
+    cluster.deploy(reserving(using(), 4))
+    (old,) = cluster.store.tasks()
+    cluster.command(VolumeAction.MOVE)
+    target = cluster.volume().transfer.to_node
+    cluster.respond(VolumeJobKind.RECEIVE, is_ready=True)
+    cluster.respond(VolumeJobKind.PRECOPY)
+    cluster.report(old.id, TaskState.SHUTDOWN)
+    cluster.create(only_on(reserving(worker("worker:1"), 4), f"node.id=={target}"))
+    cluster.respond(VolumeJobKind.FINAL_COPY)
+    assert [task.node_id for task in cluster.live(old.service_id)] == [target]

@@ -24,6 +24,7 @@ from core.model import (
     ServiceSpec,
     Task,
     TaskState,
+    UpdateDetails,
     UpdateState,
     UpdateStatus,
 )
@@ -127,7 +128,10 @@ async def test_UPD_11_rollback_exchanges_spec_and_previous_spec(world: ControlWo
     back = await world.control.rollback_service(service.id, changed.meta.version)
     assert (back.spec.replicas, back.previous_spec, back.spec_version) == (1, changed.spec, 3)
     assert back.update_status == UpdateStatus(
-        UpdateState.ROLLBACK_STARTED, world.clock.now(), message="manually requested rollback"
+        UpdateState.ROLLBACK_STARTED,
+        world.clock.now(),
+        message="manually requested rollback",
+        details=UpdateDetails("manually requested rollback", is_requested=True),
     )
     with pytest.raises(OutOfSequence):
         await world.control.rollback_service(service.id, changed.meta.version)

@@ -5,15 +5,30 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.model import Availability, NodeSpec, Placement, Resources, ServiceMode, TaskState, VolumeAction, VolumeJobKind
+from core.model import (
+    Availability,
+    NetworkReference,
+    NetworkSpec,
+    NodeSpec,
+    Placement,
+    Resources,
+    ServiceMode,
+    Subnet,
+    TaskState,
+    VolumeAction,
+    VolumeJobKind,
+)
+from core.settings.labels import STACK
 from core.settings.releases import State
 from core.settings.sidecars import SIDECAR_OF
 from core.settings.stops import StopReason
+from manager.control.networks import create_network
 from manager.stops.gate import why_must_stay
 from manager.stops.guards import Awaited
-from tests.support.memory.releases import migration, server
+from tests.support.memory.releases import migration, request_for, server, submit
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, reserving, seconds_while, three_nodes, web, with_task
+from tests.unit.manager.workloads.test_quorum import Members, database
 
 DRAINED = NodeSpec(availability=Availability.DRAIN)
 
@@ -248,3 +263,31 @@ def test_target_of_a_move_keeps_room_for_the_stopped_task():
     cluster.create(only_on(reserving(worker("worker:1"), 4), f"node.id=={target}"))
     cluster.respond(VolumeJobKind.FINAL_COPY)
     assert [task.node_id for task in cluster.live(old.service_id)] == [target]
+
+
+def test_quorum_is_checked_again_when_the_successors_are_prepared():
+    spec = database()
+    spec = replace(spec, labels={**spec.labels, STACK: "shop"})
+    cluster = Members(spec)
+    old = cluster.live(cluster.db.id)
+    submit(cluster, request_for(with_task(spec, container=replace(spec.task.container, image="db:2"))))
+    cluster.wait(1)
+    for task in cluster.live(cluster.db.id):
+        if task.replaces:
+            cluster.report(task.id, TaskState.READY)
+    assert sum(bool(cluster.task(task.id).stop_reason) for task in old) == 1
+    cluster.follow()
+    assert [task.spec.container.image for task in cluster.running(cluster.db.id)] == ["db:2"] * 3
+
+
+def test_task_with_a_fixed_address_stops_only_if_a_node_can_take_its_successor():
+    def fixed(image: str):
+        return with_task(worker(image), networks=(NetworkReference("fixed", address="10.9.0.50"),))
+
+    site = three_nodes()
+    site.write(lambda tx: create_network(tx, "fixed", NetworkSpec(name="fixed", subnets=(Subnet("10.9.0.0/24"),))))
+    site.deploy(fixed("worker:1"))
+    old = site.serving("worker")
+    assert site.deploy(reserving(fixed("worker:2"), 40), timeout=60 * SECOND).state == State.REVERTED
+    assert site.serving("worker") == old
+    assert site.deploy(fixed("worker:2")).state == State.SUCCEEDED

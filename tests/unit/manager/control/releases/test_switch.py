@@ -451,6 +451,26 @@ def test_100_good_releases_of_a_site_with_2_percent_errors_are_not_reverted(site
             assert excess_of_errors(counts, watch) == ""
 
 
+def test_errors_in_a_fifth_of_the_requests_revert_a_release(site: Site):
+    site.request("web", 600)
+    site.send(web("web:2"))
+    while release_of(site, 2).state == State.RUNNING:
+        site.request("web", 10, errors=2)
+    assert site.finish(2).state == State.REVERTED
+
+
+def test_errors_while_clients_reconnect_after_an_outage_do_not_count(site: Site):
+    def database(image: str):
+        return app("db", image, update=UpdateConfig(monitor=20 * SECOND), labels={updates.SWITCH: "false"})
+
+    site.deploy(web("web:1"), database("db:1"))
+    site.request("web", 600)
+    site.send(web("web:1"), database("db:2"))
+    for _ in range(10):
+        site.request("web", 10, errors=10)
+    assert site.finish(3).state == State.SUCCEEDED
+
+
 # Ports that never open, and problems after the watch
 
 

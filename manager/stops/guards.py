@@ -108,6 +108,8 @@ def running_release(stop: Stop) -> Wait | None:
     for run in (run for other in one_shots for run in view.tasks_of_service(other.id)):
         if condition_of(view, run) in RUNS:
             return _until_end_of(view, run)
+    if members.quorum_of(service):
+        return None  # the other members serve, and their update waits for this one
     if services and not _cannot_await_release(stop, release, services):
         return Wait(Awaited.RELEASE, f"release {release.number} of {release.stack} has to end first")
     # A successor without a node may wait for the move of its volume.

@@ -67,8 +67,8 @@ class ConstraintEnforcer:
                 continue
             reason = _why_unsuitable(tx, node, task, free)
             main = main_task_of(tx, tx.task(task.id) or task)  # a sidecar takes its group along
-            if reason and is_live(main) and self._remove(tx, main, reason, now):
-                self._postponed.add(main, node_id)
+            if reason and is_live(main) and (wait := self._remove(tx, main, reason, now)):
+                self._postponed.add(main, node_id, wait)
         return len(tasks)
 
     def _remove(self, tx: Transaction, task: Task, reason: StopReason, now: int) -> Wait | None:

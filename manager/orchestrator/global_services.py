@@ -136,8 +136,8 @@ class GlobalOrchestrator:
         live = [task for task in wanted if is_live(task)]
         if reason := reason_to_vacate(node) or self._why_unsuitable(tx, service, node, live):
             for task in live:
-                if stop(tx, task, reason):
-                    self._postponed.add(task, (service_id, node_id))
+                if wait := stop(tx, task, reason):
+                    self._postponed.add(task, (service_id, node_id), wait)
         elif not any(is_dirty(tx, task, service) for task in live):
             for task in live[1:]:
                 stop(tx, task, StopReason.NOT_NEEDED)

@@ -56,7 +56,7 @@ def move(tx: Transaction, service: Service, task: Task, reason: StopReason, ids:
         return None
     if not _is_doubled_while_silent(tx, service, task):
         wait = replace_task(tx, service, task, reason, ids, now)
-        if wait is None or wait.awaited is not Awaited.SUCCESSOR:
+        if wait is None or wait.awaited not in (Awaited.SUCCESSOR, Awaited.ROOM):
             return wait
     _add_replacement(tx, service, tx.change(task, is_leaving=True), ids, now)
     return None
@@ -148,6 +148,7 @@ class Mover:
         if could_stay and not self._starts_too_late(tx, task, now):
             return
         wait = stop(tx, task, reason_to_replace(tx, service, task), now)
+        self._postponed.add(task, task_id, wait)
         if wait is not None and wait.check_at is not None:
             self._timers.set(task_id, wait.check_at)
 

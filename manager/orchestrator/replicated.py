@@ -129,8 +129,8 @@ class ReplicatedOrchestrator:
                 self._timers.set(task.id, time)
         elif waits_for_slot(task):
             advance(tx, service, task, self._ids, now)
-        elif task.node_id and move_if_needed(tx, task, self._ids, now):
-            self._postponed.add(task, task.id)
+        elif wait := move_if_needed(tx, task, self._ids, now):
+            self._postponed.add(task, task.id, wait)
 
     def _make_plan(self, tx: Transaction, service_id: str, now: int) -> int:
         """Plan which slots to create or remove. Return the number of existing slots."""

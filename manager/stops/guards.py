@@ -55,6 +55,8 @@ _MOVES = (StopReason.DRAIN, StopReason.CONSTRAINT)
 
 class Awaited(Enum):
     SUCCESSOR = auto()
+    ROOM = auto()
+    """The successor has no node, but may soon get one."""
     OTHER_TASKS = auto()
     QUORUM = auto()
     JOB = auto()
@@ -304,8 +306,10 @@ def _without_node(stop: Stop, unplaceable: Task) -> Wait | None:
     """Return the wait for a successor that no node can take. A drain has announced that it does not wait for long."""
     view = stop.view
     wait = Wait(Awaited.SUCCESSOR, f"no node can take its successor: {unplaceable.status.err}")
-    if not stops_without_successor(view, stop.service, stop.reason) or _may_get_node(stop, unplaceable):
+    if not stops_without_successor(view, stop.service, stop.reason):
         return wait
+    if _may_get_node(stop, unplaceable):
+        return replace(wait, awaited=Awaited.ROOM)
     deadline = (unplaceable.meta.created_at or stop.now) + ROOM_WAIT
     return replace(wait, check_at=deadline) if stop.now < deadline else None
 

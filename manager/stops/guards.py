@@ -127,6 +127,8 @@ def node_for_restart(stop: Stop) -> Wait | None:
         return None
     example = replace(example_task(service_for(stop.service, task)), slot=task.slot)
     transfer = _active_transfer(stop)
+    if transfer is not None and _has_new_image_since(stop, transfer.started_at):
+        return Wait(Awaited.NODE, f"the image of {task.service_name} has changed since the target pulled it: try again")
     target = view.node(transfer.to_node) if transfer else None
     fits = could_replace(view, example, task) if target is None else not objections_on(view, example, target)
     if fits:
@@ -251,6 +253,13 @@ def _active_transfer(stop: Stop) -> VolumeTransfer | None:
     volumes = (stop.view.get(Volume, claim.volume_id) for member in group for claim in member.volumes)
     transfers = (volume.transfer for volume in volumes if volume and volume.transfer)
     return next((transfer for transfer in transfers if transfer.is_active), None)
+
+
+def _has_new_image_since(stop: Stop, time: int) -> bool:
+    mark, previous = stop.service.release, stop.service.previous_spec
+    if mark is None or min(mark.at, stop.task.meta.created_at) <= time:
+        return False
+    return previous is None or previous.task.container.image != stop.task.spec.container.image
 
 
 def _until_end_of(view: View, task: Task) -> Wait:

@@ -117,7 +117,10 @@ class ServingRules:
         replicas = spec.replicas or len(self._world.agents)
         if replicas == 1:
             return "" if spec.name in LISTENERS else "the restart of a worker"  # it has no clients
-        gaps = [place for place in self._excused_gaps if place[0] == spec.name]
+        gaps = {place for place in self._excused_gaps if place[0] == spec.name}
+        if spec.name == GLOBAL:  # no other node can fill the place of one with a fault
+            gaps |= {(GLOBAL, node_id) for node_id in self._world.agents if self._faults.affect(node_id)}
+            gaps.discard(place_of(task))
         return "the restart of the only replica left" if len(gaps) >= replicas - 1 else ""
 
     def _circumstance(self, task: Task) -> str:

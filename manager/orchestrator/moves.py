@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.model import Service, Task, TaskState
+from core.model import Service, Task, TaskState, UpdateOrder
 from core.settings.stops import StopReason
 from core.timing import LONGEST_NODE_WAIT
 from manager.orchestrator.restart import is_filled, replace_task
@@ -21,12 +21,13 @@ from manager.queries.tasks import (
     in_order,
     is_dirty,
     is_live,
+    is_unplaceable,
     is_wanted,
     neighbours,
     service_for,
     successor,
 )
-from manager.queries.update_order import is_safe, may_run_twice, moves_start_first
+from manager.queries.update_order import is_safe, may_run_twice, moves_start_first, planned_order
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import reason_to_leave, reason_to_vacate, stop
@@ -89,13 +90,21 @@ def _add_replacement(tx: Transaction, service: Service, task: Task, ids: IdSourc
     tx.create(new)
 
 
+def _remove_blocked_replacements(tx: Transaction, service: Service, task: Task) -> None:
+    """Remove those that lack a node, and cannot take the task's room because they were made to run beside it."""
+    for other in filter(holds_slot, neighbours(tx, task)):
+        if is_unplaceable(other) and not other.replaces and _stops_first(tx, service, task):
+            stop(tx, other, StopReason.NOT_NEEDED, removes=True)
+
+
 def _stops_first(view: View, service: Service, task: Task) -> bool:
     """Return whether the replacement of a leaving task has to await the task's stop."""
-    if not is_safe(view, service):
+    if not is_safe(view, service) or task.desired_state <= TaskState.READY:
         return False
-    if condition_of(view, task) in RUNS:
-        return not moves_start_first(view, service, task)
-    return not may_run_twice(view, service, task)
+    if condition_of(view, task) not in RUNS:
+        return not may_run_twice(view, service, task)
+    is_planned = is_dirty(view, task, service) and planned_order(view, service) is UpdateOrder.STOP_FIRST
+    return is_planned or not moves_start_first(view, service, task)
 
 
 def _later_than(task: Task, tasks: Sequence[Task]) -> Sequence[Task]:
@@ -144,6 +153,7 @@ class Mover:
         if could_stay and group_serves(tx, task):
             self._end_probation(tx, task, fit_since, now)
             return
+        _remove_blocked_replacements(tx, service, task)
         _add_replacement(tx, service, task, self._ids, now)
         if could_stay and not self._starts_too_late(tx, task, now):
             return

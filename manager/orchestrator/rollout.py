@@ -60,6 +60,7 @@ GROUP_DELAY = 3 * SECOND
 once, and its agent may hold the failure back (see worker.tasks.groups)."""
 PLACEMENT_LIMIT = 600 * SECOND
 """A new task that has found no node for this time counts as failed."""
+_NEVER_TOOK_OVER = (StopReason.NOT_NEEDED, StopReason.UNDONE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +75,7 @@ class SlotCheck:
     tasks: Sequence[Task]
     live: Sequence[Task]
     former: Task | None
-    """The newest task with another spec version than the update's."""
+    """The newest task that has had the slot, with another spec version than the update's."""
 
     @property
     def is_rollback(self) -> bool:
@@ -179,7 +180,8 @@ class Rollout:
         if tasks and waits_for_slot(tasks[-1]):
             return  # manager.orchestrator.ordered keeps the task up to date
         live = [task for task in tasks if holds_slot(task)]
-        former = newest(task for task in tasks if task.spec_version != self.version)
+        earlier = (task for task in tasks if task.spec_version != self.version)
+        former = newest(task for task in earlier if task.stop_reason not in _NEVER_TOOK_OVER)
         check = SlotCheck(tx, service, config, now, slot, tasks, live, former)
         self._record_former_placement(check)
         is_replaced = self._has_replaced_task(check)

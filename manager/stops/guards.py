@@ -21,7 +21,7 @@ from core.model import (
 from core.settings.releases import ACTIVE
 from core.settings.stops import StopReason
 from manager.queries import members
-from manager.queries.bindings import stays_with_data
+from manager.queries.bindings import must_be_replaced, stays_with_data
 from manager.queries.clients import is_switching
 from manager.queries.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
 from manager.queries.nodes import hostname_of, may_return_soon, must_leave
@@ -308,7 +308,7 @@ def _is_prepared(stop: Stop, task: Task) -> bool:
         return could_replace(view, task, stop.task) or fits_any_node(view, task)
     group = (task, *filter(is_wanted, tasks_beside(view, task)))
     are_ready = all(member.status.state is TaskState.READY for member in group)
-    return are_ready and not must_leave(view.node(task.node_id))
+    return are_ready and condition_of(view, task) is Condition.STARTING and not must_be_replaced(view, task)
 
 
 def _without_node(stop: Stop, unplaceable: Task) -> Wait | None:

@@ -13,7 +13,9 @@ def in_tier(seed: int):
     return seed if seed in QUICK_SEEDS else pytest.param(seed, marks=pytest.mark.slow)
 
 
-@pytest.mark.parametrize("seed", [in_tier(seed) for seed in seeds("0-39,47,59,150,241,248,268,282,367,401,948,978")])
+@pytest.mark.parametrize(
+    "seed", [in_tier(seed) for seed in seeds("0-39,47,59,150,241,248,268,282,367,401,948,978,1100,1153,1190")]
+)
 def test_mixed_features_keep_the_promises(seed: int) -> None:
     if violations := MixedSimulation(seed).run().violations:
         hint = f"to repeat: python -m tests.support.cluster_sim.mixed {seed}"

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from core.model import Node, NodeState, Service, Task, TaskState
 from manager.orchestrator.restart import start_time
 from manager.queries.sidecars import main_task_of, tasks_beside
-from manager.queries.tasks import awaits_stop_of, holds_slot, is_live, neighbours, target_state_of
+from manager.queries.tasks import awaits_stop_of, holds_slot, is_live, is_wanted, neighbours, target_state_of
 from manager.queries.waits import may_still_run
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
@@ -77,7 +77,7 @@ def _has_predecessor(tx: Transaction, task: Task) -> bool:
     for other in neighbours(tx, task):
         if is_live(other) and awaits_stop_of(task, other):
             return True
-        if other.id == task.replaces and may_still_run(tx, other):
+        if task.replaces and not is_wanted(other) and may_still_run(tx, other):
             return True
         if not is_live(other) and _may_write(tx, other):
             return True

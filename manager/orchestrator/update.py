@@ -50,6 +50,7 @@ from manager.queries.tasks import (
     replicas_of,
     spec_changed,
     successor,
+    was_placed,
     was_rejected,
 )
 from manager.queries.update_order import is_ordered, is_safe
@@ -252,20 +253,25 @@ class UpdateSupervisor:
         if start_first:
             new = replace(new, desired_state=TaskState.RUNNING, replaces="")
         elif is_safe(tx, service):
-            new = replace(new, replaces=_most_advanced(in_order(task for task in tasks if not is_dead(task))).id)
+            new = replace(new, replaces=_with_room(tasks).id)
+        tx.create(new)
         for task in old:
             # A task with the desired state READY has not been started. Neither has one that waits for dependencies.
             if task is not kept:
                 stop(tx, task, StopReason.UNDONE)
             elif not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
                 stop(tx, task, StopReason.UPDATE, now)
-        tx.create(new)
 
 
 def _most_advanced(tasks: Sequence[Task]) -> Task:
-    """Return the first task that runs, preferably a live one, or else the first task."""
-    running = [task for task in tasks if task.status.state is TaskState.RUNNING]
-    return next(filter(is_live, running), (running or tasks)[0])
+    """Return the first task that runs, or else the first task."""
+    return next((task for task in tasks if task.status.state is TaskState.RUNNING), tasks[0])
+
+
+def _with_room(tasks: Sequence[Task]) -> Task:
+    """Return the task of a slot whose room its next task takes: a live one with a node, or else one that stops."""
+    present = in_order(task for task in tasks if not is_dead(task))
+    return _most_advanced([task for task in present if is_live(task) and was_placed(task)] or present)
 
 
 def _kind_of_rollout(service: Service) -> type[Rollout]:

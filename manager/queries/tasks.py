@@ -112,9 +112,9 @@ def is_unplaceable(task: Task) -> bool:
 
 def awaits_stop_of(task: Task, other: Task) -> bool:
     """Return whether `task` does not start while `other`, a live task of its slot, runs."""
-    if task.desired_state is not TaskState.READY or other.desired_state <= TaskState.READY:
+    if task.desired_state is not TaskState.READY:
         return False
-    return not other.is_leaving or task.replaces == other.id
+    return task.replaces == other.id or (other.desired_state > TaskState.READY and not other.is_leaving)
 
 
 def in_order(tasks: Iterable[Task]) -> list[Task]:

@@ -278,7 +278,7 @@ def _needs_successor(stop: Stop) -> bool:
     """Return whether the task may work, and is replaced by one that can be prepared or started meanwhile."""
     view, service, task = stop.view, stop.service, stop.task
     if task.status.state < TaskState.STARTING:
-        return False
+        return _is_about_to_start(stop)
     if stop.reason is StopReason.REBALANCE or _overlaps(stop):
         return True
     if not may_still_run(view, task) and not _update_awaits_node(stop):
@@ -292,12 +292,21 @@ def _needs_successor(stop: Stop) -> bool:
     return is_safe(view, service) or moves_start_first(view, service, task)
 
 
+def _is_about_to_start(stop: Stop) -> bool:
+    """Return whether an update has found the slot down, and this task would end the outage. A rollback distrusts it."""
+    if stop.reason is not StopReason.UPDATE or _is_rollback(stop.service) or not may_still_run(stop.view, stop.task):
+        return False
+    return any(other.replaces == stop.task.id for other in _successors(stop))
+
+
 def _update_awaits_node(stop: Stop) -> bool:
     """Return whether the update has to wait for the task's node anyway, which is down and has its data."""
-    status = stop.service.update_status
-    is_rollback = status is not None and status.state is UpdateState.ROLLBACK_STARTED
-    is_skipped = goes_on_without(stop.view, stop.service, stop.task.slot, is_rollback)
+    is_skipped = goes_on_without(stop.view, stop.service, stop.task.slot, _is_rollback(stop.service))
     return stays_with_data(stop.view, stop.task) and not is_skipped
+
+
+def _is_rollback(service: Service) -> bool:
+    return service.update_status is not None and service.update_status.state is UpdateState.ROLLBACK_STARTED
 
 
 def _is_prepared(stop: Stop, task: Task) -> bool:

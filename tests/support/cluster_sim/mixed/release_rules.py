@@ -5,7 +5,7 @@ Visitors return to an older version only in a revert or rollback.
 
 from dataclasses import dataclass
 
-from core.model import Node, Release, Service, ServiceSpec, Task, TaskSpec, Volume
+from core.model import Node, Release, Service, ServiceSpec, Task, TaskSpec, UpdateState, UpdateStatus, Volume
 from core.settings.releases import Action, Cause, State
 from manager.queries.releases import unpacked
 from manager.state.store import Commit, EventKind
@@ -118,6 +118,10 @@ class ReleaseRules:
     def _may_return(self, task: Task, before: list[Task], after: list[Task]) -> bool:
         release = self._world.newest_release()
         goes_back = release.state == State.REVERTING or (release.is_rollback and release.state == State.RUNNING)
+        status = self._world.view.service(task.service_id).update_status or UpdateStatus()
+        is_undone = status.state in (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_COMPLETED)
+        if is_undone and status.started_at == self._world.now:
+            return True  # the failed switch of a superseded release is reverted
         if goes_back or version_of(task.spec) in self._restored:
             return True
         if all(item.id in self._world.containers.taken or self._faults.have_cut_off(item) for item in self._last):

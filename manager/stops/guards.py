@@ -42,7 +42,14 @@ from manager.queries.tasks import (
     satisfies,
     service_for,
 )
-from manager.queries.update_order import goes_on_without, has_local_data, is_safe, may_run_twice, moves_start_first
+from manager.queries.update_order import (
+    goes_on_without,
+    has_local_data,
+    is_safe,
+    may_run_twice,
+    moves_start_first,
+    starts_first,
+)
 from manager.queries.waits import may_still_run, restart_condition, runs_to_its_end
 from manager.scheduler.verdicts import could_replace, fits_any_node, objections_on
 from manager.state.store import Slot, View
@@ -284,7 +291,8 @@ def _needs_successor(stop: Stop) -> bool:
     if not may_still_run(view, task) and not _update_awaits_node(stop):
         return False
     if stop.reason not in _MOVES:
-        return is_safe(view, service)
+        is_outdated = task.is_leaving and stop.reason is StopReason.UPDATE
+        return is_safe(view, service) or (is_outdated and starts_first(view, service))
     if not task.slot or restart_condition(service) is RestartCondition.NONE or condition_of(view, task) not in RUNS:
         return False
     if stop.reason is StopReason.DRAIN and has_local_data(view, task):

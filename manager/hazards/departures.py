@@ -10,6 +10,7 @@ from core.settings.routes import is_router
 from core.settings.stops import StopReason
 from manager.queries.bindings import group_bindings, moves_on_drain
 from manager.queries.conditions import serving_tasks
+from manager.queries.nodes import must_leave
 from manager.queries.paths import is_only_place
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import in_order, is_live
@@ -70,9 +71,7 @@ def reasons_to_leave(view: View, node: Node) -> list[tuple[Task, StopReason]]:
 
 def departures(view: View, node: Node) -> list[Departure]:
     """Return what the node's new spec does to the tasks of users."""
-    leaving = [
-        (task, reason) for task, reason in reasons_to_leave(view, node) if not (is_router(task) or task.replaces)
-    ]
+    leaving = [(task, reason) for task, reason in reasons_to_leave(view, node) if _matters(view, task)]
     if not leaving:
         return []
     after = _settled(view, node)
@@ -83,6 +82,13 @@ def departures(view: View, node: Node) -> list[Departure]:
             is_tied = _is_tied_to(view, service, task, node)
             found.append(Departure(service, task, _fate(after, run, service, task, reason, is_tied)))
     return found
+
+
+def _matters(view: View, task: Task) -> bool:
+    """Return false for a router, and for a waiting successor whose predecessor can keep running."""
+    old = view.task(task.replaces)
+    is_spare = old is not None and is_live(old) and not must_leave(view.node(old.node_id))
+    return not (is_spare or is_router(task))
 
 
 def _settled(view: View, node: Node) -> View:

@@ -77,7 +77,7 @@ async def hosts(cluster: MemoryCluster, pyswarm: PyswarmCli, socket_path: Path, 
 
 async def test_tasks_and_volumes_move_before_the_node_leaves(hosts: Hosts, cluster: MemoryCluster):
     removed = await hosts.remove("w1")
-    assert (removed.exit, removed.lines[-1]) == (0, "w1"), removed.stderr
+    assert (removed.exit, removed.lines[-1:]) == (0, ["w1"]), removed.stderr
     (left,) = hosts.left
     assert (left.spec.availability, left.id in cluster.nodes) == (Availability.DRAIN, False)
     running = [task.node_id for task in cluster.tasks.values() if task.status.state is TaskState.RUNNING]

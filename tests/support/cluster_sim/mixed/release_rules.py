@@ -75,7 +75,8 @@ class ReleaseRules:
             self._check_failure(release, attempt)
         if release.state == State.SUCCEEDED:
             self._story.outcomes["required success"] += attempt.must_succeed
-            self._restored.clear()
+            if not release.options.is_restart:  # a revert that has failed for lack of room may still go on
+                self._restored.clear()
             self._check_versions(release, attempt.wanted)
         elif release.state == State.REVERTED:
             self._check_versions(release, attempt.earlier)
@@ -91,6 +92,8 @@ class ReleaseRules:
             name = member.name
             if member.spared or member.action == Action.SKIP or name not in specs:
                 continue
+            if release.options.is_restart and member.action == Action.KEEP:
+                continue  # a restart says nothing about the services that it leaves out
             wanted = specs[name].task
             if not _is_same(self._world.view.service_by_name(name).spec.task, wanted):
                 self._story.fail(rule, f"the spec of {name}, after release {release.number}", name)

@@ -36,6 +36,7 @@ from manager.orchestrator.update_status import (
     wait_for,
     write_status,
 )
+from manager.queries.conditions import Condition, condition_of, serves
 from manager.queries.ingress_network import needs_route_address
 from manager.queries.members import quorum_of
 from manager.queries.nodes import is_usable, node_changed
@@ -47,6 +48,7 @@ from manager.queries.tasks import (
     is_dead,
     is_dirty,
     is_live,
+    neighbours,
     replicas_of,
     spec_changed,
     successor,
@@ -54,7 +56,7 @@ from manager.queries.tasks import (
     was_rejected,
 )
 from manager.queries.update_order import is_ordered, is_safe
-from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
+from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Worklist
 from manager.stops.gate import stop
 
@@ -257,10 +259,17 @@ class UpdateSupervisor:
         tx.create(new)
         for task in old:
             # A task with the desired state READY has not been started. Neither has one that waits for dependencies.
-            if task is not kept:
+            if task is not kept or _is_spare(tx, service, task):
                 stop(tx, task, StopReason.UNDONE)
             elif not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
                 stop(tx, task, StopReason.UPDATE, now)
+
+
+def _is_spare(view: View, service: Service, task: Task) -> bool:
+    """Return whether the task is still starting while another one serves in its slot. It would only take up room."""
+    if condition_of(view, task) is not Condition.STARTING or not is_safe(view, service):
+        return False
+    return any(serves(view, other) for other in neighbours(view, task))
 
 
 def _most_advanced(tasks: Sequence[Task]) -> Task:

@@ -287,7 +287,7 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
         (no_update_completion, 47, "has not ended"),
         (ignored_update_order, 11, "was stopped before another task of its slot ran"),
         (overlapping_tasks, 0, "slot .* runs"),
-        (ignored_rebalance_limit, 50, "are moved at a time"),
+        (ignored_rebalance_limit, 710, "are moved at a time"),
         (ignored_job_concurrency, 2, "are in progress; the limit is"),
         (no_job_tasks, 2, "completed slots"),
         (no_secrets_sent, 9, "starts, but its node lacks"),

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from core.model import Config, Node, NodeState, Secret, Service, ServiceMode, Task, TaskState, UpdateOrder, UpdateState
 from core.model.secrets_and_configs import key_of, references_of
+from core.settings.stops import StopReason
 from core.settings.volumes import without_volume_settings
 from manager.orchestrator.ordered import waits_for_slot
 from manager.queries.bindings import exclusive_volumes
@@ -210,7 +211,8 @@ class LogRules:
             return False
         placement = service.spec.task.placement
         zones = [item.removeprefix("node.labels.zone==") for item in placement.constraints] if placement else []
-        is_updated = bool(task.slot) and not task.is_leaving  # a move needs room on another node
+        is_moved = task.is_leaving or task.stop_reason == StopReason.CONSTRAINT
+        is_updated = bool(task.slot) and not is_moved  # a move needs room on another node
         return is_updated or all(node.spec.labels.get("zone") == zone for zone in zones)
 
     def _check_completed(self, event: Event, service: Service) -> None:

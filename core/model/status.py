@@ -169,7 +169,7 @@ class UpdateFailure:
 
 @dataclass(frozen=True, slots=True)
 class UpdateDetails:
-    """What the message of an update says, for programs."""
+    """Holds the facts in the message of an update, so that no program has to parse it."""
 
     summary: str = ""
     """The message without what the update waits for. A completed automatic rollback keeps that of its start."""

@@ -96,7 +96,7 @@ class GroupChange:
 
     @cached_property
     def requirements(self) -> Requirements:
-        """What one new task needs together with its sidecars."""
+        """The joint requirements of one new task and its sidecars."""
         sidecars = (replace(example_task(item), main=MainTask("", shares_of(item))) for item in self.services[1:])
         tasks = (example_task(self.service), *sidecars)
         joint = joint_requirements([current_requirements(task, self.view) for task in tasks])

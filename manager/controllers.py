@@ -64,7 +64,7 @@ def new_controllers(
         Rebalancer(ids),
         SidecarOrchestrator(ids),
         Bypasses(),
-        Starter(),
+        Starter(ids),
         StartOrder(),
         Allocator(),
         Scheduler(is_suspect, storage=DataPlacement(ids)),

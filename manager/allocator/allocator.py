@@ -33,7 +33,7 @@ from manager.queries.handover import rivals_of
 from manager.queries.ingress_network import needs_route_address, successor_of
 from manager.queries.releases import former_address
 from manager.queries.sidecars import shares_of
-from manager.queries.tasks import is_dead, is_wanted
+from manager.queries.tasks import is_dead, is_live, is_wanted
 from manager.queries.waits import may_still_run
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Worklist
@@ -317,6 +317,8 @@ class Allocator:
             return
         fixed = _fixed_addresses(task.spec)
         networks = [network_id for network_id in _networks_of(task.spec) if network_id not in fixed]
+        if fixed and (predecessor := tx.task(task.replaces)) is not None and is_live(predecessor):
+            fixed = {}  # the task is only prepared; manager.orchestrator.starter then replaces it
         claimed: list[NetworkAddress] = []
         refused = self._refused.get(service.id)
         is_routed = needs_route_address(service.spec.task)

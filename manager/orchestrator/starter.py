@@ -1,14 +1,18 @@
 """Starts tasks whose desired state is READY, after the restart delay (see manager.orchestrator.restart)."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
+from core.ids import IdSource
 from core.model import Node, NodeState, Service, Task, TaskState
+from core.settings.stops import StopReason
 from manager.orchestrator.restart import start_time
 from manager.queries.sidecars import main_task_of, tasks_beside
-from manager.queries.tasks import awaits_stop_of, holds_slot, is_live, is_wanted, neighbours, target_state_of
+from manager.queries.tasks import awaits_stop_of, holds_slot, is_live, is_wanted, neighbours, successor, target_state_of
 from manager.queries.waits import may_still_run
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
+from manager.stops.gate import stop
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -17,7 +21,8 @@ MAX_WRITES = 200
 class Starter:
     """Implements `manager.state.controller_runner.Controller`."""
 
-    def __init__(self) -> None:
+    def __init__(self, ids: IdSource) -> None:
+        self._ids = ids
         self._tasks: Worklist[str] = Worklist()
         self._timers: Timers[str] = Timers()
 
@@ -60,16 +65,27 @@ class Starter:
             self._timers.clear(task_id)
             return
         time = start_time(tx, service, task, now)
-        if time <= now:
-            self._timers.clear(task_id)
-            start_task(tx, service, task)
-        else:
+        if time > now:
             self._timers.set(task_id, time)
+            return
+        self._timers.clear(task_id)
+        if _lacks_fixed_address(task):
+            stop(tx, task, StopReason.NOT_NEEDED, removes=True)
+            tx.create(replace(successor(service, task, self._ids, now), replaces=task.id))
+        else:
+            start_task(tx, service, task)
 
 
 def start_task(tx: Transaction, service: Service, task: Task) -> None:
     """Let a task start whose desired state is READY."""
     tx.change(tx.task(task.id) or task, desired_state=target_state_of(service), replaces="")
+
+
+def _lacks_fixed_address(task: Task) -> bool:
+    """Return whether the task was prepared while its predecessor had the address, which a container cannot add."""
+    fixed = {network.network_id for network in task.spec.networks if network.address}
+    allocated = {address.network_id for address in task.addresses}
+    return bool(task.replaces) and task.status.state > TaskState.NEW and not fixed <= allocated
 
 
 def _has_predecessor(tx: Transaction, task: Task) -> bool:

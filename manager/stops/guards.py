@@ -321,7 +321,7 @@ def _is_prepared(stop: Stop, task: Task) -> bool:
     """Return whether nothing more can be done for a successor before the stop."""
     view = stop.view
     if task.status.state is TaskState.NEW and task.status.err and stop.task.addresses and not stop.service.error:
-        # It needs the old task's address before it gets a node, so only the nodes can be checked.
+        # In a full subnet, it needs the old task's address before it gets a node. So only the nodes can be checked.
         return could_replace(view, task, stop.task) or fits_any_node(view, task)
     group = (task, *filter(is_wanted, tasks_beside(view, task)))
     are_ready = all(member.status.state is TaskState.READY for member in group)

@@ -157,6 +157,23 @@ def test_database_keeps_running_if_its_new_tag_does_not_exist(shop: Shop, log: E
     check_untouched(log, "shop_db")
 
 
+@pytest.mark.programs("docker-registry")
+def test_task_with_a_fixed_address_stops_only_after_the_pull(shop: Shop, log: EngineLog) -> None:
+    def deploy(image: str, exit_code: int = 0) -> None:
+        address = {"default": {"ipv4_address": "10.77.0.53"}}
+        resolver = script("exec sleep 1d", image=image, init=True, networks=address, deploy=SHORT_WATCH | ON_WORKER)
+        networks = {"default": {"ipam": {"config": [{"subnet": "10.77.0.0/24"}]}}}
+        shop.deploy({"dns": resolver}, exit_code=exit_code, networks=networks)
+
+    with registry_on(shop.cluster.host("w1"), shop.folder / "registry") as registry:
+        image = registry.push("dns", "1", runnable())
+        deploy(image)
+        deploy(f"{image}-alpnie", exit_code=1)
+        check_untouched(log, "shop_dns")
+        deploy(registry.push("dns", "2", runnable()))
+    assert "10.77.0.53/24" in shop.cluster.pyswarm("m1", "exec", "shop_dns", "ip", "address")
+
+
 def test_deployment_during_a_watch_sends_no_visitor_back(shop: Shop) -> None:
     shop.deploy({"web": web("1", init=True, deploy=SHORT_WATCH)})
     with shop.requests() as requests:

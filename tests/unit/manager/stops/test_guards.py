@@ -280,14 +280,41 @@ def test_quorum_is_checked_again_when_the_successors_are_prepared():
     assert [task.spec.container.image for task in cluster.running(cluster.db.id)] == ["db:2"] * 3
 
 
-def test_task_with_a_fixed_address_stops_only_if_a_node_can_take_its_successor():
-    def fixed(image: str):
-        return with_task(worker(image), networks=(NetworkReference("fixed", address="10.9.0.50"),))
+def fixed(image: str):
+    return with_task(worker(image), networks=(NetworkReference("fixed", address="10.9.0.50"),))
 
+
+def with_fixed_address():
     site = three_nodes()
     site.write(lambda tx: create_network(tx, "fixed", NetworkSpec(name="fixed", subnets=(Subnet("10.9.0.0/24"),))))
     site.deploy(fixed("worker:1"))
+    return site
+
+
+@pytest.mark.parametrize("mistake", [fixed("missing:2"), reserving(fixed("worker:2"), 40)], ids=["tag", "reservation"])
+def test_task_with_a_fixed_address_stays_if_its_successor_cannot_be_prepared(mistake):
+    site = with_fixed_address()
     old = site.serving("worker")
-    assert site.deploy(reserving(fixed("worker:2"), 40), timeout=60 * SECOND).state == State.REVERTED
+    assert site.deploy(mistake, timeout=60 * SECOND).state == State.REVERTED
     assert site.serving("worker") == old
-    assert site.deploy(fixed("worker:2")).state == State.SUCCEEDED
+
+
+def test_task_with_a_fixed_address_serves_during_the_pull_and_passes_on_its_address_and_node():
+    site = with_fixed_address()
+    old = site.only("worker")
+    site.send(fixed("large:15"))
+    site.run(10)
+    assert site.serving("worker") == [old.id]
+    site.run(60)
+    (new,) = map(site.task, site.serving("worker"))
+    assert (new.spec.container.image, new.node_id, new.addresses) == ("large:15", old.node_id, old.addresses)
+
+
+def test_drain_moves_a_fixed_address():
+    site = with_fixed_address()
+    old = site.only("worker")
+    site.change_node(old.node_id, spec=DRAINED)
+    site.run(30)
+    (new,) = map(site.task, site.serving("worker"))
+    assert new.node_id != old.node_id
+    assert new.addresses == old.addresses

@@ -17,6 +17,7 @@ from dataclasses import replace
 from http import HTTPStatus
 
 from core.errors import FailedPrecondition
+from core.known_software import NOT_HTTP
 from core.model import Peers, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
 from core.settings import ready
@@ -35,11 +36,6 @@ _PROBE_TIMEOUT = 2.0
 """Seconds after which a port counts as one without HTTP."""
 _OTHER_PORT_TIME = 10.0
 """If no port is named, a task that listens only on other ports than the running one is ready after this time (s)."""
-_NOT_HTTP = frozenset(
-    {21, 22, 25, 53, 110, 143, 389, 465, 587, 636, 993, 995, 1025, 1883, 2181, 2222, 4222, 4369, 5672, 9092}
-    | {1433, 1521, 3306, 5432, 6379, 6432, 7687, 9042, 11211, 26257, 26379, 27017, 33060}
-)
-"""The usual ports of databases, queues, mail servers and the like. They would log a request as an error."""
 _STATUS_LINE = re.compile(rb"HTTP/\d\.\d (\d{3})")
 
 
@@ -138,7 +134,7 @@ class ReadinessCheck:
 
     async def _does_peer_serve(self, route: Route) -> bool:
         """Ask the running task once. Stop-first services, such as databases, have no such task."""
-        if not self._peers.keeps_running or route.port in _NOT_HTTP:
+        if not self._peers.keeps_running or route.port in NOT_HTTP:
             return False
         if route.port not in self._peer_serves:
             status = await self._status(self._peers.address, route, _PROBE_TIMEOUT)

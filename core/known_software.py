@@ -1,0 +1,69 @@
+"""The table of what pyswarm knows about particular programs. No other module names their ports or folders."""
+
+import re
+from collections.abc import Collection
+from typing import NamedTuple
+
+
+class Software(NamedTuple):
+    name: str
+    ports: tuple[int, ...] = ()
+    """The usual ports of its clients. They do not speak HTTP, and would log a request as an error."""
+    images: tuple[str, ...] = ()
+    """The last parts of the names of its public images."""
+    folders: str = ""
+    """A regular expression for its usual data directories."""
+    folder_variable: str = ""
+    """The variable that sets another data directory."""
+    early_ports: tuple[int, ...] = ()
+    """Ports that it opens before it accepts clients."""
+
+
+STORES = (
+    Software(
+        "PostgreSQL",
+        ports=(5432,),
+        images=("postgres", "postgresql", "postgis", "pgvector", "timescaledb"),
+        folders=r"/var/lib/postgresql(/[\d.]+)?(/(data|docker|main|pgdata))*|/bitnami/postgresql",
+        folder_variable="PGDATA",
+    ),
+    Software("MySQL", (3306, 33060), ("mysql", "mariadb", "percona"), r"/var/lib/mysql|/bitnami/(mysql|mariadb)"),
+    Software("MongoDB", (27017,), ("mongo", "mongodb"), r"/data/db|/bitnami/mongodb"),
+    Software("SQL Server", (1433,)),
+    Software("Oracle", (1521,)),
+    Software("CockroachDB", (26257,), ("cockroach",)),
+    Software("Cassandra", (9042,), ("cassandra",)),
+    Software("Neo4j", (7687,), ("neo4j",)),
+    Software("Elasticsearch", images=("elasticsearch", "opensearch")),
+    Software("Redis", (6379,), ("redis", "valkey", "keydb")),
+    Software("Memcached", (11211,), ("memcached",)),
+    Software("RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692)),
+    Software("Kafka", (9092,), ("kafka", "cp-kafka")),
+    Software("ZooKeeper", (2181,), ("zookeeper",)),
+    Software("NATS", (4222,), ("nats",)),
+    Software("MQTT", (1883,), ("eclipse-mosquitto",)),
+)
+"""Databases and queues. Two of their tasks would have different data, so they must not serve side by side."""
+_PROXIES = Software("a proxy", (6432, 26379), ("pgbouncer", "pgpool", "pgcat", "proxysql", "haproxy", "socat"))
+"""They may have the port of a database, but have no data."""
+_OTHERS = Software("mail, SSH, DNS and the like", (21, 22, 25, 53, 110, 143, 389, 465, 587, 636, 993, 995, 1025, 2222))
+
+EARLY_PORTS = frozenset(port for software in STORES for port in software.early_ports)
+NOT_HTTP = EARLY_PORTS | {port for software in (*STORES, _PROXIES, _OTHERS) for port in software.ports}
+FOLDER_VARIABLES = tuple(software.folder_variable for software in STORES if software.folder_variable)
+SCRATCH_FOLDERS = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log")
+"""Images declare volumes here only to bypass the container's layers. Their content is no data to keep."""
+CACHE_NAMES = frozenset({".cache", ".vite", "__pycache__"})
+"""Folders that programs create beside their code, and can create again."""
+
+
+def is_data_directory(path: str) -> bool:
+    return any(re.fullmatch(software.folders, path) for software in STORES if software.folders)
+
+
+def is_store(image: str, ports: Collection[int]) -> bool:
+    """Return whether a service is a database or a queue, by its image's name or by the ports on which it listens."""
+    name = re.split("[:@]", image.rpartition("/")[2])[0]
+    if name in _PROXIES.images:
+        return False
+    return any(name in software.images or not set(ports).isdisjoint(software.ports) for software in STORES)

@@ -35,6 +35,8 @@ STORES = (
     Software("Cassandra", (9042,), ("cassandra",)),
     Software("Neo4j", (7687,), ("neo4j",)),
     Software("Elasticsearch", images=("elasticsearch", "opensearch")),
+    Software("ClickHouse", images=("clickhouse", "clickhouse-server")),
+    Software("InfluxDB", images=("influxdb",)),
     Software("Redis", (6379,), ("redis", "valkey", "keydb")),
     Software("Memcached", (11211,), ("memcached",)),
     Software("RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692)),
@@ -51,7 +53,7 @@ _OTHERS = Software("mail, SSH, DNS and the like", (21, 22, 25, 53, 110, 143, 389
 EARLY_PORTS = frozenset(port for software in STORES for port in software.early_ports)
 NOT_HTTP = EARLY_PORTS | {port for software in (*STORES, _PROXIES, _OTHERS) for port in software.ports}
 FOLDER_VARIABLES = tuple(software.folder_variable for software in STORES if software.folder_variable)
-SCRATCH_FOLDERS = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log")
+SCRATCH_FOLDERS = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log")  # noqa: S108 - paths in containers
 """Images declare volumes here only to bypass the container's layers. Their content is no data to keep."""
 CACHE_NAMES = frozenset({".cache", ".vite", "__pycache__"})
 """Folders that programs create beside their code, and can create again."""

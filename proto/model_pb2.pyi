@@ -2736,12 +2736,14 @@ class ContainerStatus(_message.Message):
     KILLED_AFTER_FIELD_NUMBER: _builtins.int
     HIDDEN_FILES_FIELD_NUMBER: _builtins.int
     HAD_CLIENTS_FIELD_NUMBER: _builtins.int
+    WAS_INTERRUPTED_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
     address: _builtins.str
     killed_after: _builtins.int
     had_clients: _builtins.bool
+    was_interrupted: _builtins.bool
     @_builtins.property
     def image_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2757,10 +2759,11 @@ class ContainerStatus(_message.Message):
         killed_after: _builtins.int = ...,
         hidden_files: _abc.Iterable[Global___HiddenFiles] | None = ...,
         had_clients: _builtins.bool = ...,
+        was_interrupted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid", "was_interrupted", b"was_interrupted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2973,6 +2976,7 @@ class Task(_message.Message):
     IS_EXCUSED_FIELD_NUMBER: _builtins.int
     STOP_REASON_FIELD_NUMBER: _builtins.int
     REPLACES_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2989,6 +2993,7 @@ class Task(_message.Message):
     is_excused: _builtins.bool
     stop_reason: _builtins.str
     replaces: _builtins.str
+    hostname: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3038,10 +3043,11 @@ class Task(_message.Message):
         is_excused: _builtins.bool = ...,
         stop_reason: _builtins.str = ...,
         replaces: _builtins.str = ...,
+        hostname: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "hostname", b"hostname", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015
@@ -3853,6 +3859,46 @@ class LocalVolume(_message.Message):
 Global___LocalVolume: _TypeAlias = LocalVolume  # noqa: Y015
 
 @_typing.final
+class UnnamedVolume(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    SERVICE_NAME_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    IMAGE_ID_FIELD_NUMBER: _builtins.int
+    HAS_IMAGE_FILES_FIELD_NUMBER: _builtins.int
+    IS_WRITTEN_FIELD_NUMBER: _builtins.int
+    service_id: _builtins.str
+    service_name: _builtins.str
+    slot: _builtins.int
+    target: _builtins.str
+    image: _builtins.str
+    image_id: _builtins.str
+    has_image_files: _builtins.bool
+    is_written: _builtins.bool
+    def __init__(
+        self,
+        *,
+        service_id: _builtins.str = ...,
+        service_name: _builtins.str = ...,
+        slot: _builtins.int = ...,
+        target: _builtins.str = ...,
+        image: _builtins.str = ...,
+        image_id: _builtins.str = ...,
+        has_image_files: _builtins.bool = ...,
+        is_written: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_image_files", b"has_image_files", "image", b"image", "image_id", b"image_id", "is_written", b"is_written", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnnamedVolume: _TypeAlias = UnnamedVolume  # noqa: Y015
+
+@_typing.final
 class VolumeCopy(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3862,12 +3908,15 @@ class VolumeCopy(_message.Message):
     SIZE_FIELD_NUMBER: _builtins.int
     AT_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_FIELD_NUMBER: _builtins.int
+    UNNAMED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     id: _builtins.str
     kind: _builtins.int
     size: _builtins.int
     at: _builtins.int
     expires_at: _builtins.int
+    @_builtins.property
+    def unnamed(self) -> Global___UnnamedVolume: ...
     def __init__(
         self,
         *,
@@ -3877,10 +3926,11 @@ class VolumeCopy(_message.Message):
         size: _builtins.int = ...,
         at: _builtins.int = ...,
         expires_at: _builtins.int = ...,
+        unnamed: Global___UnnamedVolume | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["unnamed", b"unnamed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "expires_at", b"expires_at", "id", b"id", "kind", b"kind", "name", b"name", "size", b"size"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "expires_at", b"expires_at", "id", b"id", "kind", b"kind", "name", b"name", "size", b"size", "unnamed", b"unnamed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3965,6 +4015,7 @@ class NodeVolumes(_message.Message):
     COPIES_FIELD_NUMBER: _builtins.int
     JOBS_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
+    UNNAMED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___LocalVolume]: ...
     @_builtins.property
@@ -3973,6 +4024,8 @@ class NodeVolumes(_message.Message):
     def jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeJobStatus]: ...
     @_builtins.property
     def paths(self) -> _containers.RepeatedCompositeFieldContainer[Global___PathState]: ...
+    @_builtins.property
+    def unnamed(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnnamedVolume]: ...
     def __init__(
         self,
         *,
@@ -3980,10 +4033,11 @@ class NodeVolumes(_message.Message):
         copies: _abc.Iterable[Global___VolumeCopy] | None = ...,
         jobs: _abc.Iterable[Global___VolumeJobStatus] | None = ...,
         paths: _abc.Iterable[Global___PathState] | None = ...,
+        unnamed: _abc.Iterable[Global___UnnamedVolume] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies", b"copies", "jobs", b"jobs", "paths", b"paths", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies", b"copies", "jobs", b"jobs", "paths", b"paths", "unnamed", b"unnamed", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4541,6 +4595,7 @@ class Volume(_message.Message):
     AWAITS_RESTORE_FIELD_NUMBER: _builtins.int
     CLUSTER_RESTORES_FIELD_NUMBER: _builtins.int
     RESTORED_AT_FIELD_NUMBER: _builtins.int
+    TASK_HOSTNAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     hostname: _builtins.str
@@ -4556,6 +4611,7 @@ class Volume(_message.Message):
     removed: _builtins.bool
     awaits_restore: _builtins.bool
     restored_at: _builtins.int
+    task_hostname: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -4607,10 +4663,11 @@ class Volume(_message.Message):
         awaits_restore: _builtins.bool = ...,
         cluster_restores: _abc.Iterable[_builtins.int] | None = ...,
         restored_at: _builtins.int = ...,
+        task_hostname: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "restored_at", b"restored_at", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "restored_at", b"restored_at", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "task_hostname", b"task_hostname", "transfer", b"transfer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6117,12 +6174,14 @@ class UpdatePlan(_message.Message):
     LACKS_ROOM_FIELD_NUMBER: _builtins.int
     FOLLOWS_FIELD_NUMBER: _builtins.int
     UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    IS_STATEFUL_FIELD_NUMBER: _builtins.int
     method: _builtins.str
     why: _builtins.str
     key: _builtins.str
     has_outage: _builtins.bool
     lacks_room: _builtins.bool
     unplaceable: _builtins.str
+    is_stateful: _builtins.bool
     @_builtins.property
     def follows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -6135,10 +6194,11 @@ class UpdatePlan(_message.Message):
         lacks_room: _builtins.bool = ...,
         follows: _abc.Iterable[_builtins.str] | None = ...,
         unplaceable: _builtins.str = ...,
+        is_stateful: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "key", b"key", "lacks_room", b"lacks_room", "method", b"method", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "is_stateful", b"is_stateful", "key", b"key", "lacks_room", b"lacks_room", "method", b"method", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -58,6 +58,8 @@ class UpdatePlan:
     """Whether the service has no running task for a while."""
     lacks_room: bool = False
     """Whether the method was chosen because the nodes have no room for the one that the service's settings give."""
+    is_stateful: bool = False
+    """Whether it stops first because a second task would lack the first one's data."""
     follows: tuple[str, ...] = ()
     """The services that must have replaced their tasks first, because they need the same room."""
     unplaceable: str = ""

@@ -250,6 +250,8 @@ class ContainerStatus:
     hidden_files: tuple[HiddenFiles, ...] = ()
     had_clients: bool = False
     """Whether clients still sent data on open connections when the task had to stop."""
+    was_interrupted: bool = False
+    """Whether its engine, its host or a user has ended it. Set only under the policy `safe`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,3 +290,7 @@ class TaskStatus:
     @property
     def killed_after(self) -> int:
         return self.container.killed_after if self.container else 0
+
+    @property
+    def was_interrupted(self) -> bool:
+        return self.container is not None and self.container.was_interrupted

@@ -104,6 +104,8 @@ class Task:
     """Why the managers have stopped the task: a `core.settings.stops.StopReason`."""
     replaces: str = ""
     """The id of the task whose stop this one awaits, and whose reserved room it may share. Empty once it may start."""
+    hostname: str = ""
+    """The host name that belongs to the task's data. Empty if the spec or the executor decides."""
 
     @property
     def shown_slot(self) -> int:

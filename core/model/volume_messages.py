@@ -38,6 +38,23 @@ class LocalVolume:
     """Why the node cannot prepare the volume."""
 
 
+@dataclass(frozen=True, slots=True)
+class UnnamedVolume:
+    """A volume without a name, whose data a node passes from task to task of one slot."""
+
+    service_id: str = ""
+    service_name: str = ""
+    slot: int = 0
+    target: str = ""
+    image: str = ""
+    """As in the task's spec."""
+    image_id: str = ""
+    has_image_files: bool = False
+    """Whether the volume began with files of this image."""
+    is_written: bool = False
+    """False only for a database or queue, which may write its first file when it stops."""
+
+
 class CopyKind(IntEnum):
     SET_ASIDE = 0
     """The data of an earlier generation."""
@@ -60,7 +77,9 @@ class VolumeCopy:
     at: int = 0
     """The time of the data; for SET_ASIDE, when the data was set aside."""
     expires_at: int = 0
-    """When the node deletes the copy. Set only for the source of a completed move."""
+    """When the node deletes the copy. Set only for the source of a completed move, and with `unnamed`."""
+    unnamed: UnnamedVolume | None = None
+    """Set if a task has left the data in an unnamed volume. Then `id` is unique on the node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +113,8 @@ class NodeVolumes:
     jobs: tuple[VolumeJobStatus, ...] = ()
     paths: tuple[PathState, ...] = ()
     """Sorted by `path_id`."""
+    unnamed: tuple[UnnamedVolume, ...] = ()
+    """Those that tasks use."""
 
     def named(self, name: str) -> LocalVolume | None:
         return next((volume for volume in self.volumes if volume.name == name), None)

@@ -164,6 +164,8 @@ class Volume:
     """The values that `Cluster.restored_at` has got since the volume's creation, oldest first."""
     restored_at: int = 0
     """When a user last restored the volume."""
+    task_hostname: str = ""
+    """The `Task.hostname` of the service `service_name`. It outlives the service's tasks."""
 
     @property
     def labels(self) -> Mapping[str, str]:

@@ -10,7 +10,7 @@ from core.settings import quorum, updates
 from core.settings.autoscale import Autoscale, kept_replicas, valid_autoscale
 from core.settings.canary import Canary, valid_canary
 from core.settings.cron import Cron, valid_cron
-from core.settings.ready import Settings, valid_settings
+from core.settings.ready import START_PERIOD, Settings, valid_settings
 from core.settings.routes import valid_routes
 from core.settings.sidecars import Sidecar, valid_sidecar
 
@@ -36,6 +36,11 @@ class ServiceSettings:
         """A failure is not cached, because an update of the machine can add a missing time zone."""
         self._cron = self._cron or valid_cron(self._labels)
         return self._cron
+
+    @property
+    def has_safe_defaults(self) -> bool:
+        """Whether the policy `safe` has deployed the service. Jobs and one-shot services get no defaults."""
+        return START_PERIOD in self._labels
 
     @cached_property
     def quorum(self) -> int:

@@ -46,7 +46,7 @@ def expand(task: model.Task, node: model.NodeDescription, budget: Budget | None 
 def hostname_of(task: model.Task, node: model.NodeDescription) -> str:
     """Return the hostname of the task's container; empty if unset or if its template cannot be expanded."""
     if _OPENING not in task.spec.container.hostname:
-        return task.spec.container.hostname
+        return task.spec.container.hostname or task.hostname
     try:
         return _Expansion(context(task, node), Budget()).hostname(task.spec.container)
     except TemplateError:

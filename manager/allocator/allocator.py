@@ -24,6 +24,7 @@ from core.model import (
     TaskStatus,
 )
 from core.settings.sidecars import NETWORK
+from manager.allocator.hostnames import hostname_for
 from manager.allocator.hosts import conflicts
 from manager.allocator.networks import NetworkTable
 from manager.allocator.peers import peers_of
@@ -395,6 +396,7 @@ def _pass_on(
         status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
         ports=ports,
         peers=peers_of(tx, task),
+        hostname=hostname_for(tx, task),
         log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
         log_limit=(cluster and cluster.spec.log_limit) or 0,
         addresses=addresses,

@@ -39,6 +39,13 @@ def set_expiry(tx: Transaction, stack: str, expiry: Expiry | None) -> None:
         tx.change(release, expiry=expiry, ended_at=_end_of(release))
 
 
+def set_may_stop_first(tx: Transaction, stack: str, names: tuple[str, ...]) -> None:
+    """Store in the stack's newest release which services have no order in their files. Their specs do not show it."""
+    release = newest_release(tx, stack)
+    if release is not None and release.options.may_stop_first != names:
+        tx.change(release, options=replace(release.options, may_stop_first=names), ended_at=_end_of(release))
+
+
 def note_removal(tx: Transaction, service: Service) -> None:
     """Store a removed service's id and addresses in the newest release of its stack, if there is one."""
     release = newest_release(tx, service.spec.labels.get(STACK, ""))

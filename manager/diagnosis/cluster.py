@@ -17,6 +17,7 @@ from manager.state.store import View
 from manager.storage.paths.advice import of_paths
 from manager.storage.targets import of_targets
 from manager.storage.volumes.findings import of_volumes
+from manager.storage.volumes.unnamed import of_left_data
 from manager.teams.findings import of_tokens
 from manager.teams.quota import of_teams
 from manager.workloads.autoscaler.findings import of_autoscaler
@@ -28,6 +29,7 @@ def of_objects(view: View, now: int) -> list[Finding]:
     """Return the findings about all objects except services."""
     of_data = (
         *of_volumes(view, now),
+        *of_left_data(view),
         *of_targets(view, now),
         *of_gateway(view, now),
         *of_paths(view),

@@ -142,7 +142,9 @@ _REMEDIES: dict[str, str | Remedy] = {
 
 
 def has_failed(task: Task) -> bool:
-    """If the restart condition is `any`, exit code 0 also counts as a failure."""
+    """If the restart condition is `any`, or the task was interrupted, exit code 0 also counts as a failure."""
+    if task.status.was_interrupted:
+        return True
     if task.status.state is TaskState.COMPLETE:
         policy = task.spec.restart or RestartPolicy()
         return task.job_iteration is None and policy.condition is RestartCondition.ANY

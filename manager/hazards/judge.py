@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from manager.hazards import backups, migrations, nodes, quorum, services, stacks, volumes, writers
+from manager.hazards import backups, migrations, nodes, quorum, services, stacks, unnamed, volumes, writers
 from manager.hazards.proposal import Hazard, Proposal
 from manager.state.store import View
 
@@ -21,7 +21,9 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     services.excluded_homes,
     services.removals,
     services.restarts,
-    services.unnamed_volumes,
+    unnamed.deleted,
+    unnamed.left_by_services,
+    unnamed.left_on_node,
     services.rebalances,
     services.rebalanced_tasks,
     migrations.cancellation,

@@ -5,8 +5,8 @@ from dataclasses import replace
 from itertools import product
 from posixpath import normpath
 
-from core.model import Node, Service, ServiceMode, ServiceSpec, Task
-from core.settings.hazards import HazardCode, on_unnamed_volume
+from core.model import Node, Service, ServiceMode, Task
+from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.routes import is_router
 from core.settings.stops import StopReason
@@ -19,6 +19,7 @@ from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbo
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import is_sidecar, main_of, members_of
 from manager.queries.tasks import may_have, replaces_tasks, satisfies
+from manager.queries.unnamed import has_unnamed_data
 from manager.queries.update_order import has_local_data, starts_first
 from manager.state.store import View
 from manager.stops.gate import why_must_stay
@@ -60,7 +61,7 @@ def renamed_with_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def _changed_mounts(view: View, old: Service, new: Service) -> Iterator[str]:
     name = new.spec.name
     new_mounts = data_mounts(view, new)
-    added_targets = sorted(_targets(new) - _targets(old))
+    added_targets = sorted(mount_targets(new) - mount_targets(old))
     for mount in data_mounts(view, old):
         if not mount.hosts or mount.is_cache:
             continue
@@ -115,7 +116,7 @@ def fewer_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if size == 0:
             yield from _stop(view, old, "is scaled to 0")
             continue
-        surplus = [task for task in _running(view, old) if task.slot > size]
+        surplus = [task for task in running_tasks(view, old) if task.slot > size]
         if own := [mount for mount in _served(view, old, surplus) if mount.is_per_slot]:
             yield Hazard(HazardCode.STOPPED, f"{old.spec.name} is scaled to {size}, and {_stops_serving(own)}")
         for mount in unbound_data(view, old):
@@ -135,7 +136,7 @@ def removals(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 
 def _stop(view: View, service: Service, cause: str) -> Iterator[Hazard]:
-    if mounts := _served(view, service, _running(view, service)):
+    if mounts := _served(view, service, running_tasks(view, service)):
         name = service.spec.name
         yield Hazard(HazardCode.STOPPED, f"{name} {cause}, and {_stops_serving(mounts)}", service=name)
 
@@ -150,7 +151,7 @@ def excluded_homes(view: View, proposal: Proposal) -> Iterator[Hazard]:
     for old, new in service_changes(view, proposal):
         if old is None or old.spec.task.placement == new.spec.task.placement:
             continue
-        for task in _running(view, old):
+        for task in running_tasks(view, old):
             node = view.node(task.node_id)
             if node is not None and not satisfies(node, new.spec.task):
                 yield from unmet_constraints(view, new, task, node, proposal.is_planned and bool(task.slot))
@@ -177,7 +178,7 @@ def unmet_constraints(
 def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
     for restarted in restarted_services(view, proposal):
         service = main_of(view, restarted) or restarted
-        tasks = _running(view, service)
+        tasks = running_tasks(view, service)
         updated = replace(service, spec=proposal.specs.get(service.spec.name, service.spec))
         if len(tasks) != 1 or (
             has_order_start_first(view, updated) and not problems.exclusive_after_update(view, updated)
@@ -207,33 +208,6 @@ def restarted_services(view: View, proposal: Proposal) -> list[Service]:
     return services_named(view, names)
 
 
-def unnamed_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Yield a hazard for each volume of an image that is deleted with a task that ends."""
-    stopped = [name for name, spec in proposal.specs.items() if spec.replicas == 0]
-    for service in (*restarted_services(view, proposal), *services_named(view, [*proposal.removed, *stopped])):
-        yield from _unnamed_volumes_of(view, service, proposal.specs.get(service.spec.name, service.spec))
-    for old, new in promotions(view, proposal):
-        yield from _unnamed_volumes_of(view, old, new.spec)
-
-
-def _unnamed_volumes_of(view: View, service: Service, new_spec: ServiceSpec) -> Iterator[Hazard]:
-    tasks = _running(view, service)
-    if not tasks or is_sidecar(service):  # a sidecar may have the volumes of its main task
-        return
-    name = service.spec.name
-    container = tasks[0].status.container
-    declared = set(map(normpath, container.image_volumes if container else ()))
-    new_targets = _targets(Service(spec=new_spec))
-    for path in sorted(declared - new_targets):
-        yield Hazard(HazardCode.UNNAMED_VOLUME, on_unnamed_volume(name, path))
-    for path in sorted(declared & (new_targets - _targets(service))):
-        yield Hazard(
-            HazardCode.UNNAMED_VOLUME,
-            f"the new mount of {name} at {path} does not get the present data, which is in a volume without a "
-            "name and ends with its task",
-        )
-
-
 def rebalances(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Say why a rebalance moves no task of a service."""
     for service in services_named(view, proposal.rebalanced):
@@ -251,7 +225,7 @@ def rebalanced_tasks(view: View, proposal: Proposal) -> Iterator[Hazard]:
     interrupted = []
     for service in services_named(view, proposal.rebalanced):
         name = service.spec.name
-        tasks = _running(view, service)
+        tasks = running_tasks(view, service)
         waits = filter(None, (why_must_stay(view, task, StopReason.REBALANCE) for task in tasks))
         if job := next((wait for wait in waits if wait.awaited is Awaited.JOB), None):
             yield Hazard(HazardCode.LEFT_OVER, f"{name} stays where it is: {job.text}", service=name)
@@ -267,12 +241,14 @@ def rebalanced_tasks(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def _may_move_stop_first(view: View, service: Service, task: Task) -> bool:
     if not task.slot or is_sidecar(service) or is_router(task) or starts_first(view, service):
         return False
-    if has_local_data(view, task) or any(unbound_data(view, member) for member in members_of(view, service)):
+    if has_local_data(view, task) or has_unnamed_data(view, task):
+        return False
+    if any(unbound_data(view, member) for member in members_of(view, service)):
         return False
     return any(may_have(view, node, service) for node in view.nodes() if node.id != task.node_id)
 
 
-def _running(view: View, service: Service) -> list[Task]:
+def running_tasks(view: View, service: Service) -> list[Task]:
     if service.spec.mode.is_job:
         return []
     return [task for task in view.tasks_of_service(service.id) if condition_of(view, task) in RUNS]
@@ -287,7 +263,7 @@ def _served(view: View, service: Service, tasks: Sequence[Task]) -> list[DataMou
     return list(found.values())
 
 
-def _targets(service: Service) -> set[str]:
+def mount_targets(service: Service) -> set[str]:
     container = service.spec.task.container
     targets = [mount.target for mount in container.mounts]
     if container.run_options is not None:

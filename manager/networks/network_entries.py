@@ -30,10 +30,9 @@ from core.settings.one_offs import OF_STACK
 from core.settings.routes import is_router
 from core.settings.task_template import hostname_of
 from core.settings.teams import stack_of
+from manager.allocator.hostnames import SHORT_ID
 from manager.queries.encryption import can_encrypt
 
-SHORT_ID = 12
-"""The length of a container's short id, which Docker uses as hostname."""
 _REACH = 2
 """A node's partners are so many nodes before it and after it in the ring."""
 

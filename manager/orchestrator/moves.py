@@ -27,6 +27,7 @@ from manager.queries.tasks import (
     service_for,
     successor,
 )
+from manager.queries.unnamed import has_unnamed_data
 from manager.queries.update_order import is_safe, may_run_twice, moves_start_first, planned_order
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
@@ -73,7 +74,9 @@ def reason_to_replace(view: View, service: Service, task: Task) -> StopReason:
 def _is_doubled_while_silent(view: View, service: Service, task: Task) -> bool:
     """Return whether the task's node is silent, and a replacement may start without waiting for the node."""
     has_node = task.status.state >= TaskState.ASSIGNED
-    return has_node and is_silent(view.node(task.node_id)) and may_run_twice(view, service, task)
+    if not has_node or not is_silent(view.node(task.node_id)):
+        return False
+    return may_run_twice(view, service, task) and not has_unnamed_data(view, task)
 
 
 def _add_replacement(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> None:

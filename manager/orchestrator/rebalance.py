@@ -23,6 +23,7 @@ from manager.queries.nodes import node_changed
 from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import main_task_of, members_of, tasks_beside
 from manager.queries.tasks import ended_by_itself, holds_slot, in_order, is_unplaceable, new_task
+from manager.queries.unnamed import has_unnamed_data
 from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop, why_must_stay
@@ -61,6 +62,7 @@ class _Run:
             runs = group_serves(tx, live[0])
             # A task without claims may have bound volumes too. The scheduler would send its new task to their home.
             is_bound = self._has_unbound_data or bool(live[0].volumes or group_bindings(tx, service, slot))
+            is_bound = is_bound or has_unnamed_data(tx, live[0])
             self.layout.put(slot, live[0].node_id, movable=runs and not is_bound and _may_move(tx, live[0]))
             if not runs and not is_bound:
                 self.unsettled.add(slot)

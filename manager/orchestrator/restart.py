@@ -65,13 +65,13 @@ def may_replace(view: View, service: Service, task: Task, now: int) -> bool:
     policy = policy_of(service)
     if policy.condition is RestartCondition.NONE:
         return False
-    if not ended_by_itself(task):
+    if not ended_by_itself(task) or task.status.was_interrupted:
         return True
     if policy.condition is RestartCondition.ON_FAILURE and task.status.state is TaskState.COMPLETE:
         return False
     if not policy.max_attempts:
         return True
-    attempts = _restarts(view, task, now)
+    attempts = [time for ended, time in _restarts(view, task, now) if not ended.status.was_interrupted]
     if policy.window:
         attempts = [time for time in attempts if time > now - policy.window]
     return len(attempts) < policy.max_attempts
@@ -154,17 +154,17 @@ def _stop_begins_at(view: View, task: Task, now: int) -> int:
 
 def delay_end(view: View, service: Service, task: Task, now: int) -> int:
     """Return the end of the task's restart delay (ns), or 0 if the task has none."""
-    return max((time + delay_of(service) for time in _restarts(view, task, now)), default=0)
+    return max((time + delay_of(service) for _, time in _restarts(view, task, now)), default=0)
 
 
-def _restarts(view: View, task: Task, now: int) -> list[int]:
-    """Return the times (ns) of the restarts in the slot of `task`. Count only tasks with the spec version of `task`.
+def _restarts(view: View, task: Task, now: int) -> list[tuple[Task, int]]:
+    """Return the ended task and the time (ns) of each restart in the slot of `task`, with its spec version.
 
     A new task for a changed spec or for a new run of a job is no restart. A sidecar's restarts count in each group.
     """
     tasks = in_order(other for other in neighbours(view, task) if other.main == task.main)
     return [
-        after.meta.created_at or now
+        (before, after.meta.created_at or now)
         for before, after in pairwise(tasks)
         if after.spec_version == task.spec_version
         and ended_by_itself(before)

@@ -13,6 +13,7 @@ from manager.queries.paths import is_only_place
 from manager.queries.pressure import never_started, shortages_of
 from manager.queries.releases import active_release
 from manager.queries.tasks import is_wanted, may_have, service_for, was_rejected
+from manager.queries.unnamed import has_unnamed_data
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import View
 
@@ -81,7 +82,8 @@ def _may_run_again(service: Service, task: Task) -> bool:
 
 
 def _is_tied_to_node(view: View, task: Task) -> bool:
-    return not task.slot or task.main is not None or bool(task.volumes) or is_only_place(view, task)
+    has_data = bool(task.volumes) or is_only_place(view, task) or has_unnamed_data(view, task)
+    return not task.slot or task.main is not None or has_data
 
 
 def _fits_elsewhere(view: View, service: Service, task: Task) -> bool:

@@ -79,7 +79,7 @@ def _runs(view: View, task: Task, may_be_unhealthy: bool) -> bool:
 def has_completed(view: View, service: Service) -> bool:
     """Return whether a task of the service has ended with exit code 0. For a job, each slot needs such a task."""
     if not service.spec.mode.is_job:
-        tasks = view.tasks_of_service(service.id)
+        tasks = (task for task in view.tasks_of_service(service.id) if not task.status.was_interrupted)
         return any(task.status.state is TaskState.COMPLETE and not is_dirty(view, task, service) for task in tasks)
     if service.spec.mode is ServiceMode.REPLICATED_JOB and len(view.slots(service.id)) < service.spec.completions:
         return False

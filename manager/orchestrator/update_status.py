@@ -21,7 +21,7 @@ from manager.queries.route_owners import route_conflict
 from manager.queries.sidecars import changes_group, is_sidecar, sidecars_of
 from manager.queries.tasks import is_dirty, is_wanted
 from manager.queries.team_rules import broken_rules
-from manager.queries.update_order import asks_to_start_first, is_exclusive, planned_order
+from manager.queries.update_order import is_exclusive, planned_order, starts_first
 from manager.state.store import Transaction, View
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
@@ -68,8 +68,8 @@ def config_of(view: View, service: Service) -> UpdateConfig:
     config = (service.spec.rollback if is_rollback else service.spec.update) or UpdateConfig()
     order = planned_order(view, service)
     if order is None:
-        order = UpdateOrder.START_FIRST if asks_to_start_first(view, service, is_rollback) else UpdateOrder.STOP_FIRST
-    if order is UpdateOrder.START_FIRST and is_exclusive(view, service):
+        order = UpdateOrder.START_FIRST if starts_first(view, service, is_rollback) else UpdateOrder.STOP_FIRST
+    elif order is UpdateOrder.START_FIRST and is_exclusive(view, service):
         order = UpdateOrder.STOP_FIRST
     return config if order is config.order else replace(config, order=order)
 

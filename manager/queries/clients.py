@@ -109,13 +109,17 @@ def with_affected_tasks(view: View, events: Sequence[Event]) -> Sequence[Event]:
 
 
 def listens(view: View, service: Service) -> bool:
-    """Return whether a running task of the service has reported an open TCP port. Its node may be down."""
+    return bool(open_ports_of(view, service))
+
+
+def open_ports_of(view: View, service: Service) -> tuple[int, ...]:
+    """Return the TCP ports that a running task of the service has reported. Its node may be down."""
     for task in islice(view.tasks_of_service(service.id), _MAX_READ):
         readiness = task.status.readiness
         runs = counts_as_running(view, task) or (is_live(task) and task.status.state is TaskState.RUNNING)
         if readiness is not None and readiness.open_ports and runs:
-            return True
-    return False
+            return readiness.open_ports
+    return ()
 
 
 def drain_timeout_of(view: View, task: Task) -> int:

@@ -110,6 +110,8 @@ class Code(StrEnum):
     """An image that the cluster stores lacks copies."""
     VOLUME = "volume"
     """A volume's data, backup or standby copy needs attention."""
+    UNNAMED_VOLUME = "unnamed-volume"
+    """A service has written data to a volume without a name, or has left such data behind."""
     HIDDEN_FILES = "hidden-files"
     """A volume hides files that the service's image has changed or added."""
     VOLUME_TRANSFER = "volume-transfer"
@@ -160,7 +162,7 @@ class Code(StrEnum):
 
 OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
 """These findings quote a node's reports, which name the objects of all teams."""
-ADVISORIES = (Code.KILLED, Code.OUT_OF_MEMORY, Code.HIDDEN_FILES)
+ADVISORIES = (Code.KILLED, Code.OUT_OF_MEMORY, Code.HIDDEN_FILES, Code.UNNAMED_VOLUME)
 """These warnings never explain why tasks do not run."""
 
 

@@ -1,17 +1,19 @@
 """Says whether a task's successor starts before or after the task's stop."""
 
+from core.known_software import is_store
 from core.levels import LEVEL_0_5, LEVEL_0_6
-from core.model import Service, ServiceMode, ServiceSpec, Silence, Task, UpdateOrder
+from core.model import Release, Service, ServiceMode, ServiceSpec, Task, UpdateOrder
 from core.settings.releases import Action, Method
 from core.settings.service import settings_of
 from manager.queries.bindings import absent_volume, exclusive_volumes
-from manager.queries.clients import listens
+from manager.queries.clients import listens, open_ports_of
 from manager.queries.members import quorum_of
 from manager.queries.paths import is_only_place
 from manager.queries.releases import has_mark, safe_release_of
 from manager.queries.sidecars import members_of, tasks_beside
 from manager.queries.tasks import replicas_of
-from manager.queries.waits import silence_endured_by
+from manager.queries.unnamed import passes_to, unnamed_data_of
+from manager.queries.waits import is_irreplaceable
 from manager.state.store import Slot, View
 from manager.state.store.level import level_of
 
@@ -28,9 +30,27 @@ def is_safe(view: View, service: Service) -> bool:
     return safe_release_of(view, service) is not None and level_of(view) >= LEVEL_0_6
 
 
-def starts_first(view: View, service: Service) -> bool:
-    """Return whether the service's settings start its new tasks beside the old ones."""
-    return asks_to_start_first(view, service) and not is_exclusive(view, service)
+def starts_first(view: View, service: Service, is_rollback: bool = False) -> bool:
+    """Return whether the service's new tasks start beside the old ones, unless a plan says otherwise."""
+    if not asks_to_start_first(view, service, is_rollback) or is_exclusive(view, service):
+        return False
+    return not why_stateful(view, service, safe_release_of(view, service))
+
+
+def why_stateful(view: View, service: Service, release: Release | None) -> str:
+    """Return why a second task would lack the first one's data; empty if not, or if the file gives an order."""
+    if release is None or service.spec.name not in release.options.may_stop_first:
+        return ""
+    for member in members_of(view, service):
+        for data in unnamed_data_of(view, member.id):
+            if data.volume.is_written and passes_to(data.volume, member.spec.task):
+                return f"its next task needs the data in its unnamed volume at {data.volume.target}"
+    settings = settings_of(service.spec)
+    # A web server may use the port of a database for something else.
+    ports = () if settings.routes else {*(settings.ready.ports or ()), *open_ports_of(view, service)}
+    if is_store(service.spec.task.container.image, ports):
+        return "it is a database or queue, and two tasks would have different data"
+    return ""
 
 
 def asks_to_start_first(view: View, service: Service, is_rollback: bool = False) -> bool:
@@ -72,7 +92,7 @@ def may_run_twice(view: View, service: Service, task: Task) -> bool:
     """Return whether the task's slot may have a second running task on another node."""
     if level_of(view) < LEVEL_0_5 or service.spec.mode is not ServiceMode.REPLICATED or is_ordered(service.spec):
         return False
-    if silence_endured_by(view, task) is Silence.LONG:
+    if is_irreplaceable(view, task):
         return False
     if any(network.address for network in task.spec.networks) or has_local_data(view, task):
         return False

@@ -15,6 +15,7 @@ from core.settings.routes import is_router
 from manager.queries.nodes import must_leave
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import ended_by_itself, label_of, newest, was_placed
+from manager.queries.unnamed import has_unnamed_data
 from manager.state.store import View
 
 
@@ -44,13 +45,19 @@ def runs_to_its_end(view: View, task: Task) -> bool:
 
 def silence_endured_by(view: View, task: Task) -> Silence:
     """Return the longest silence of its node for which the task waits."""
+    waits_long = is_irreplaceable(view, task) or has_unnamed_data(view, main_task_of(view, task))
+    return Silence.LONG if waits_long else Silence.SHORT
+
+
+def is_irreplaceable(view: View, task: Task) -> bool:
+    """Return whether no task on another node could continue the task's work."""
     service = _main_service_of(view, task)
     if service is None:
-        return Silence.SHORT
+        return False
     if is_router(task):  # a new router could not reach the last tasks on the silent node, which does not know it
-        return Silence.LONG
+        return True
     is_never_replaced = service.spec.mode is ServiceMode.GLOBAL or restart_condition(service) is RestartCondition.NONE
-    return Silence.LONG if is_never_replaced or runs_to_its_end(view, task) else Silence.SHORT
+    return is_never_replaced or runs_to_its_end(view, task)
 
 
 def may_still_run(view: View, task: Task) -> bool:

@@ -27,6 +27,8 @@ class Destination(NamedTuple):
     """The tasks that must claim their data on the chosen node. The first one is the reason for `node_id`."""
     next_node_id: str = ""
     """The node to which the data of a waiting task is moving."""
+    unnamed_target: str = ""
+    """Set if the reason for `node_id` is the unnamed volume at this path."""
 
 
 class Storage(Protocol):
@@ -47,8 +49,8 @@ class Storage(Protocol):
         """
         ...
 
-    def explain(self, view: View, task: Task, node: Node, objection: str) -> str:
-        """Return the reason for a claimant that waits because of an objection to the node with its data."""
+    def explain(self, view: View, destination: Destination, node: Node, objection: str) -> str:
+        """Return the reason for a task that waits because of an objection to the node with its data."""
         ...
 
     def claim(self, tx: Transaction, task: Task, node: Node, now: int) -> tuple[VolumeClaim, ...]:

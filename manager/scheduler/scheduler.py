@@ -9,9 +9,11 @@ from core.clock import SECOND
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.members import taken_nodes
+from manager.queries.nodes import node_changed
 from manager.queries.pressure import may_be_node_fault
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import NEVER_PLACED
+from manager.queries.unnamed import data_for
 from manager.scheduler.bound import BoundTasks, Destination, Storage
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import NO_SUITABLE_NODE, READY, explain, filters_for, objection_of
@@ -114,6 +116,8 @@ class Scheduler:
         item, old = event.object, event.old
         deleted = event.kind is EventKind.DELETE
         if isinstance(item, Node):
+            if self._bound.waiting and node_changed(event):
+                self._bound.wake()  # a task may have waited for this node's return
             if deleted:
                 self._nodes.drop(item.id)
                 return
@@ -155,7 +159,7 @@ class Scheduler:
         elif task.status.state is TaskState.PENDING:
             container = task.spec.container
             is_special = container.mounts or container.run_options or task.replaces or task.main is not None
-            if self._storage is not None and (is_special or tasks_beside(view, task)):
+            if self._storage is not None and (is_special or tasks_beside(view, task) or data_for(view, task)):
                 self._bound.due.add(task.id)
             else:
                 self._queue.add(task)
@@ -312,7 +316,7 @@ class Scheduler:
             is_stopping = any(not claim.counts for claim in home.claims.values())
             if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
                 advice = "; ".join(map(str, objection.advise(batch.requirements, _after_stop(home, replaced))))
-                return storage.explain(tx, destination.claimants[0], home.node, advice)
+                return storage.explain(tx, destination, home.node, advice)
         penalties = self._penalties(batch, now)
         own = self._room_of(replaced, batch, tx)
         if own is not None and own not in penalties and labels_of(replaced[0].spec.placement) == batch.preferences:

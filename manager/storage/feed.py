@@ -33,9 +33,13 @@ class VolumeFeed(Feed):
         super().__init__(term)
         self.receivers = {"volumes": self._receive}
         self.sent: WeakKeyDictionary[Session, VolumeOrders] = WeakKeyDictionary()
+        self._reports: WeakKeyDictionary[Session, NodeVolumes] = WeakKeyDictionary()
 
     def observe(self, commit: Commit) -> None:
         for event in commit.events:
+            if _has_new_level(event):  # the store has left out the newer parts of the reports
+                for session in self.term.sessions.values():
+                    self._store(session)
             for node_id in () if isinstance(event.object, Task) else concerned_nodes(self.term.store, event):
                 if node_id in self.term.sessions:
                     self.term.sessions[node_id].send(self)
@@ -53,8 +57,12 @@ class VolumeFeed(Feed):
         return [pb.DispatcherMessage(volumes=encode(orders))]
 
     def _receive(self, session: Session, message: model_pb2.NodeVolumes) -> None:
-        report = read_volumes(message)
-        self.term.update_node(session.node_id, "volumes", lambda _, node: replace(node, volumes=report))
+        self._reports[session] = read_volumes(message)
+        self._store(session)
+
+    def _store(self, session: Session) -> None:
+        if report := self._reports.get(session):
+            self.term.update_node(session.node_id, "volumes", lambda _, node: replace(node, volumes=report))
 
 
 def read_volumes(message: model_pb2.NodeVolumes) -> NodeVolumes:
@@ -94,5 +102,10 @@ def concerned_nodes(view: View, event: Event) -> Iterator[str]:
             yield from (node.id for node in view.nodes())
         else:
             yield from (old.node_id, item.node_id)
-    elif isinstance(item, Cluster) and isinstance(old, Cluster) and item.level != old.level:
+    elif _has_new_level(event):
         yield from (node.id for node in view.nodes())
+
+
+def _has_new_level(event: Event) -> bool:
+    item, old = event.object, event.old
+    return isinstance(item, Cluster) and isinstance(old, Cluster) and item.level != old.level

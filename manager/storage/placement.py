@@ -3,10 +3,11 @@
 from collections.abc import Sequence
 
 from core.ids import IdSource
-from core.model import Task
+from core.model import Node, Task
 from manager.scheduler.bound import Destination
 from manager.state.store import Transaction, View
 from manager.storage.paths.advice import PathAccess, access_of
+from manager.storage.volumes import unnamed
 from manager.storage.volumes.placement import VolumePlacement
 
 _ON_DIFFERENT_NODES = (
@@ -20,7 +21,7 @@ class DataPlacement:
 
     def __init__(self, ids: IdSource) -> None:
         self._volumes = VolumePlacement(ids)
-        self.explain, self.claim = self._volumes.explain, self._volumes.claim
+        self.claim = self._volumes.claim
         self._paths: dict[tuple[str, int], PathAccess | None] = {}
         """By service and spec version."""
 
@@ -28,7 +29,14 @@ class DataPlacement:
         self._paths.clear()
 
     def concerns(self, view: View, task: Task) -> bool:
-        return self._volumes.concerns(view, task) or self._paths_of(view, task) is not None
+        if self._volumes.concerns(view, task) or self._paths_of(view, task) is not None:
+            return True
+        return unnamed.destination(view, task) != Destination()
+
+    def explain(self, view: View, destination: Destination, node: Node, objection: str) -> str:
+        if destination.unnamed_target:
+            return unnamed.wait_for(node, destination.unnamed_target, f"cannot take the task ({objection})")
+        return self._volumes.explain(view, destination.claimants[0], node, objection)
 
     def locate(self, tx: Transaction, tasks: Sequence[Task], node_id: str, now: int) -> Destination:
         paths = [access for task in tasks if (access := self._paths_of(tx, task)) is not None]
@@ -40,6 +48,8 @@ class DataPlacement:
         chosen = _joint([Destination(node_id), *homes])
         if chosen in homes:
             claimants.insert(0, claimants.pop(homes.index(chosen)))
+        if chosen == Destination():
+            chosen = _joint([unnamed.destination(tx, task) for task in tasks])
         return chosen._replace(among=among, claimants=tuple(claimants))
 
     def _paths_of(self, view: View, task: Task) -> PathAccess | None:

@@ -159,7 +159,8 @@ class Visible:
         if volumes is not None:
             own_volumes = tuple(item for item in volumes.volumes if self._rights.role_for(item.name))
             own_copies = tuple(item for item in volumes.copies if self._rights.role_for(item.name))
-            volumes = NodeVolumes(own_volumes, own_copies, volumes.jobs)
+            own_unnamed = tuple(item for item in volumes.unnamed if self._rights.role_for(item.service_name))
+            volumes = NodeVolumes(own_volumes, own_copies, volumes.jobs, unnamed=own_unnamed)
         return Node(node.id, node.meta, node.spec, description, node.status, node.role, node.manager, volumes=volumes)
 
 

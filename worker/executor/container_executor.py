@@ -14,6 +14,7 @@ from worker.executor.hooks import Hooks
 from worker.executor.image_files import ImageFiles
 from worker.executor.pulls import Pulls
 from worker.executor.sockets import SocketMounts
+from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.images import Puller
 from worker.images.synced_layers import SyncedLayers
 from worker.network import Networks, NoNetworks
@@ -47,6 +48,7 @@ class ContainerExecutor:
         proxy: Proxy | None = None,
         layers: SyncedLayers | None = None,
         first_copies: FirstCopies | None = None,
+        unnamed: UnnamedVolumes | None = None,
     ) -> None:
         self._layers = layers
         self._containers = backend.containers
@@ -63,6 +65,7 @@ class ContainerExecutor:
             hooks=Hooks(backend.execs, hook_records) if hook_records else None,
             proxy=proxy,
             first_copies=first_copies,
+            unnamed=unnamed,
             image_files=ImageFiles(backend.containers, backend.volumes),
         )
 

@@ -52,6 +52,8 @@ class Container:
     """Result: the exit code, or None if the container was removed before its exit code was read."""
     ended_with_host: bool = False
     """Whether the container ended because its host lost power or was restarted."""
+    was_signalled: bool = False
+    """Whether the engine has sent it a signal, as for `docker kill` or before the engine's own stop."""
     healthy: "asyncio.Future[None]" = field(default_factory=_future)
     """Done once a health check has succeeded, or once a container without a health check runs."""
     unhealthy: "asyncio.Future[None]" = field(default_factory=_future)
@@ -114,6 +116,15 @@ class Running(NamedTuple):
     """Whether the spec or the image has one."""
     image_volumes: Collection[str] = ()
     """The paths of the image's `VOLUME` instructions."""
+
+
+class UnnamedFolders(NamedTuple):
+    """The data folders of a container's own unnamed volumes on the node's disk. They may not exist before its start."""
+
+    by_target: Mapping[str, Path]
+    image_id: str = ""
+    created_at: int = 0
+    """When (ns) the container was created."""
 
 
 class LogEntry(NamedTuple):
@@ -206,6 +217,8 @@ class Containers(Protocol):
     async def mount_sources(self, container: Container) -> Sequence[str]:
         """Return the host's paths that the container mounts; none if it was removed."""
         ...
+
+    async def unnamed_folders(self, container: Container) -> UnnamedFolders: ...
 
     async def image_id(self, container: Container) -> str: ...
 

@@ -5,7 +5,7 @@ import dataclasses
 import time
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Sequence
-from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext
+from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -43,16 +43,18 @@ from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.templates import Templates
+from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy
-from worker.task_errors import ExitError, OutOfMemoryError, TaskError, UnhealthyError
+from worker.task_errors import ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
 from worker.volumes.first_copies import FirstCopies
 
 _END_TIMEOUT = 5.0
 """Seconds to wait for the end of a container after its hook was killed."""
 _FAILING_CHECK = "its health check fails"
 _HOST_RESTARTED = "its host lost power or was restarted"
+_INTERRUPTED = "it was stopped, but not by pyswarm"
 
 log = logger("worker.executor")
 
@@ -73,6 +75,7 @@ class Shared:
     hooks: Hooks | None = None
     proxy: Proxy | None = None
     first_copies: FirstCopies | None = None
+    unnamed: UnnamedVolumes | None = None
     pull_policy: PullPolicy = dataclasses.field(default_factory=PullPolicy)
 
 
@@ -94,11 +97,14 @@ class ContainerController:
         self._has_health_check = False
         self._killed_after = 0
         self._had_clients = False
+        self._was_interrupted = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
         self.on_health: Callable[[str], None] = lambda error: None
         self._is_member = settings_of(task.spec).quorum > 0
         if not is_final(task.status.state):
             shared.image_files.register(task, self._templates.task)
+        if shared.unnamed is not None:
+            shared.unnamed.register(task)
 
     @property
     def observed(self) -> Observed:
@@ -141,9 +147,10 @@ class ContainerController:
             await self._wait_for_routes(container)
         if self._options.post_start:
             await self._post_start(container)
-        await self._while_healthy(container, container.healthy, container.ended)
-        if (check := self._readiness_check()) is not None:
-            await self._wait_until_ready(container, check)
+        with self._volumes_watched(container):
+            await self._while_healthy(container, container.healthy, container.ended)
+            if (check := self._readiness_check()) is not None:
+                await self._wait_until_ready(container, check)
         await self._find_hidden_files()
         await self._check(container)
 
@@ -163,7 +170,7 @@ class ContainerController:
             await asyncio.to_thread(reserve_for_router, router.pid, router.container_id)
         watching = asyncio.create_task(self._watch_ports())
         try:
-            with await self._sockets_checked(container):
+            with await self._sockets_checked(container), self._volumes_watched(container):
                 await self._while_healthy(container, container.ended)
         finally:
             watching.cancel()
@@ -191,11 +198,14 @@ class ContainerController:
             container.stopped = True
             if container.started and container.ended.done() and (code := container.ended.result()) is not None:
                 self._record_exit(container, code)
+        with suppress(TemporaryError):  # a full disk must not hold up the stop; the next start or `remove` tries again
+            await self._keep_unnamed_data()
         await self._shared.image_files.after_end(self._task.id)
         await self._remove_files()
 
     async def remove(self) -> None:
         await self._wait_for_change()
+        await self._keep_unnamed_data()
         if await self._find() is not None:
             async with self._shared.slots:
                 await self._containers.remove(self._task.id)
@@ -219,6 +229,13 @@ class ContainerController:
         spec = self._task.spec.container
         self._image = await self._shared.pulls.pull(spec.image, spec.registry_auth, self._options.platform)
         self._shared.pull_policy.record(spec, time.monotonic_ns())
+
+    def _volumes_watched(self, container: Container) -> AbstractContextManager[None]:
+        return self._shared.unnamed.watched(self._task, container) if self._shared.unnamed else nullcontext()
+
+    async def _keep_unnamed_data(self) -> None:
+        if self._shared.unnamed is not None:
+            await self._shared.unnamed.after_end(self._task, await self._find())
 
     async def _compare_image_files(self) -> None:
         if (container := await self._find()) is not None:
@@ -383,6 +400,8 @@ class ContainerController:
             code = container.ended.result()
             if code is None:
                 raise ContainerGone
+            is_safe = settings_of(self._task.spec).has_safe_defaults
+            self._was_interrupted = is_safe and (container.was_signalled or container.ended_with_host)
             self._record_exit(container, code)
             if code:
                 cause = _HOST_RESTARTED if container.ended_with_host else await self._containers.why_ended(container)
@@ -391,6 +410,8 @@ class ContainerController:
                 raise ExitError(code, cause or default_cause)
             if container.ended_with_host and self._task.job_iteration is None:
                 self._observed = dataclasses.replace(self._observed, reason=_HOST_RESTARTED)
+            elif self._was_interrupted:
+                self._observed = dataclasses.replace(self._observed, reason=_INTERRUPTED)
         elif container.unhealthy.done() and not self._is_member:
             raise UnhealthyError(await self._containers.why_unhealthy(container))
 
@@ -460,6 +481,8 @@ class ContainerController:
             raise ContainerGone
         if not container.started:
             await self._shared.image_files.add(await self._templates.task(), container)
+            if self._shared.unnamed is not None:
+                await self._shared.unnamed.before_start(self._task, container)
         try:
             running = await self._containers.start(container, self._task, self._attachments)
         except StartError as error:
@@ -475,6 +498,11 @@ class ContainerController:
     def _record_exit(self, container: Container, code: int) -> None:
         status = self._observed.container or ContainerStatus(container_id=container.id)
         ended = dataclasses.replace(
-            status, pid=0, exit_code=code, killed_after=self._killed_after, had_clients=self._had_clients
+            status,
+            pid=0,
+            exit_code=code,
+            killed_after=self._killed_after,
+            had_clients=self._had_clients,
+            was_interrupted=self._was_interrupted,
         )
         self._observed = dataclasses.replace(self._observed, container=ended)

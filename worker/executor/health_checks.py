@@ -1,11 +1,17 @@
 """The settings of a container's health check, for both executors. The defaults are the Docker Engine's."""
 
-from collections.abc import Mapping
-from typing import Any
+import asyncio
+import math
+import time
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Any, NamedTuple
 
 from core.clock import SECOND
+from core.known_software import EARLY_PORTS, is_store
 from core.model import HealthCheck, TaskSpec
+from core.settings.ready import plain_address
 from core.settings.service import settings_of
+from worker.listeners import listeners_of
 
 EARLY_INTERVAL = SECOND
 """With the label of the start period, the longest time (ns) between checks until the task has been healthy."""
@@ -14,20 +20,40 @@ _START_INTERVAL = 5 * SECOND
 _RETRIES = 3
 
 
-def effective_check(
-    own: HealthCheck | None, image_config: Mapping[str, Any], start_period: int = 0
-) -> HealthCheck | None:
+class EarlyPlan(NamedTuple):
+    """When a check also runs between its intervals, until it has passed. Times (ns) count from the start."""
+
+    begin: int = 0
+    end: float = math.inf
+    interval: int = EARLY_INTERVAL
+    needs_port: bool = False
+
+    async def turns(self, pid: int, is_decided: Callable[[], bool], age: int = 0) -> AsyncIterator[None]:
+        """Yield whenever a check is due. `pid` is a process of the container, which has run for `age`."""
+        started_at = time.monotonic_ns() - age
+        await asyncio.sleep((self.begin - age) / SECOND)
+        while time.monotonic_ns() - started_at < self.end:
+            await asyncio.sleep(self.interval / SECOND)
+            if is_decided():
+                return
+            if not self.needs_port or await asyncio.to_thread(_accepts_clients, pid):
+                yield
+
+
+def effective_check(spec: TaskSpec, image_config: Mapping[str, Any]) -> HealthCheck | None:
     """Return the check with each value from the task, else from the image, else the default. None if there is none.
 
-    `start_period` (ns) is that of the label. It is the shortest start period unless the task states one, and it
-    shortens the default start interval.
+    The start period in the service's label is the shortest one, unless the task states its own.
     """
-    own, image = own or HealthCheck(), image_config.get("Healthcheck") or {}
+    own, image = spec.container.health_check or HealthCheck(), image_config.get("Healthcheck") or {}
     test = tuple(own.test or image.get("Test") or ())
     if test[:1] not in (("CMD",), ("CMD-SHELL",)):
         return None
     interval = own.interval or image.get("Interval") or _INTERVAL
-    start_interval = EARLY_INTERVAL if start_period else _START_INTERVAL
+    start_period = settings_of(spec).ready.start_period
+    start_interval = _START_INTERVAL
+    if start_period:
+        start_interval = interval if _may_set_up_data(spec, image_config) else EARLY_INTERVAL
     return HealthCheck(
         test=test,
         interval=interval,
@@ -43,9 +69,28 @@ def command_of(check: HealthCheck, image_config: Mapping[str, Any]) -> tuple[str
     return (*shell, *check.test[1:]) if check.test[0] == "CMD-SHELL" else check.test[1:]
 
 
-def has_early_checks(spec: TaskSpec, check: HealthCheck) -> bool:
-    """Return whether the effective `check` also runs between its intervals, until the task has been healthy."""
-    own = spec.container.health_check or HealthCheck()
-    if own.start_interval or not settings_of(spec).ready.start_period:
-        return False
-    return check.start_interval <= EARLY_INTERVAL < check.interval
+def early_plan(
+    spec: TaskSpec, image_config: Mapping[str, Any], check: HealthCheck, has_start_interval: bool
+) -> EarlyPlan | None:
+    """Return None if the effective `check` needs no further runs. Old engines have no start interval."""
+    if (spec.container.health_check or HealthCheck()).start_interval:
+        return None if has_start_interval else EarlyPlan(end=check.start_period, interval=check.start_interval)
+    if not settings_of(spec).ready.start_period or check.interval <= EARLY_INTERVAL:
+        return None
+    if _may_set_up_data(spec, image_config):
+        return EarlyPlan(needs_port=True)
+    if check.start_interval > EARLY_INTERVAL:
+        return None
+    return EarlyPlan(begin=check.start_period if has_start_interval else 0)
+
+
+def _may_set_up_data(spec: TaskSpec, image_config: Mapping[str, Any]) -> bool:
+    """Return whether the task is a server with data. A check could disturb its setup, or pass on a temporary server."""
+    exposed = (text.partition("/")[0] for text in image_config.get("ExposedPorts") or ())
+    ports = {int(port) for port in exposed if port.isdecimal()} | (settings_of(spec).ready.ports or set())
+    return is_store(spec.container.image, ports) or bool(ports and image_config.get("Volumes"))
+
+
+def _accepts_clients(pid: int) -> bool:
+    listeners = listeners_of(pid) or ()
+    return any(port not in EARLY_PORTS and not plain_address(address).is_loopback for address, port in listeners)

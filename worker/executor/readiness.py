@@ -17,7 +17,7 @@ from dataclasses import replace
 from http import HTTPStatus
 
 from core.errors import FailedPrecondition
-from core.known_software import NOT_HTTP
+from core.known_software import EARLY_PORTS, NOT_HTTP
 from core.model import Peers, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
 from core.settings import ready
@@ -50,7 +50,7 @@ class ReadinessCheck:
         """For each port, the route with a `check`, or else the one with the shortest path."""
         published = (port.target_port for port in task.ports if port.publish_mode is PublishMode.INGRESS)
         self._through_ingress = {*self._routes, *published}
-        self._awaited = ports or frozenset(self._peers.ports)
+        self._awaited = (ports - EARLY_PORTS) or ports or (frozenset(self._peers.ports) - EARLY_PORTS)
         """Without routes, the task must listen on one of these."""
         self._peer_serves: dict[int, bool] = {}
         """Whether the running task responds to HTTP with a status below 500, by port."""
@@ -60,7 +60,7 @@ class ReadinessCheck:
     @property
     def holds_task(self) -> bool:
         """Whether the task must wait. A port without a route may be unused, unless another task has opened it."""
-        return bool(self._routes or self._peers.ports or (self._ports and self._peers.listen))
+        return bool(self._routes or (self._peers.listen if self._ports else self._awaited))
 
     async def until_ready(self, report: Callable[[Readiness], None]) -> None:
         """Return when the task is ready. Meanwhile, call `report` when the reason has changed."""
@@ -87,7 +87,7 @@ class ReadinessCheck:
 
     def is_settled(self, found: Readiness) -> bool:
         """Return whether `watch` has nothing more to find."""
-        return found.state is ReadyState.READY or (not self._ports and bool(found.open_ports))
+        return found.state is ReadyState.READY or (not self._ports and not EARLY_PORTS.issuperset(found.open_ports))
 
     async def of_sockets(self, port: int = 0) -> Readiness:
         """Return the readiness of `port`, or of any of the label's ports, without a connection."""
@@ -125,7 +125,7 @@ class ReadinessCheck:
 
     def _with_moved_port(self, found: Readiness) -> Readiness:
         """Return READY for a task without named ports that has listened on another port for a while."""
-        if self._ports or not found.open_ports:
+        if self._ports or EARLY_PORTS.issuperset(found.open_ports):
             return found
         self._other_port_since = self._other_port_since or time.monotonic()
         if time.monotonic() < self._other_port_since + _OTHER_PORT_TIME:

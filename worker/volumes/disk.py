@@ -18,12 +18,13 @@ import secrets
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from core.clock import SECOND
 from core.files import make_private_folder, replace_private_file, sync_folder
-from core.model import CopyKind
+from core.model import CopyKind, UnnamedVolume
 from core.settings.volumes import is_name
 from worker.volumes.engine import VolumesFolder
 from worker.volumes.interfaces import VolumeError
@@ -101,8 +102,9 @@ class Disk:
         self._make_data(name)
 
     def install(self, name: str, copy_id: str, marker: Marker, now: int) -> None:
-        """Set the volume's data aside, and put the complete copy in its place."""
-        folder = self.copy_folder(name, copy_id)
+        """Set the volume's data aside, and put a complete copy of it or of an unnamed volume in its place."""
+        owner = next((copy.name for copy in self.copies() if copy.unnamed and copy.id == copy_id), name)
+        folder = self.copy_folder(owner, copy_id)
         inode = (folder / _COPY_DATA).lstat().st_ino
         self.set_aside(name, now)
         self._note_filled(name)
@@ -111,7 +113,19 @@ class Disk:
         self.data(name).rmdir()
         _rename(folder / _COPY_DATA, self.data(name))
         self._write_marker(name, marker._asdict())
-        self.discard(name, copy_id)
+        self.discard(owner, copy_id)
+
+    def take_from(self, data: Path, copy: Copy) -> None:
+        """Make the data folder of an unnamed volume the `copy`. Leave an empty folder, which the engine expects."""
+        _rename(data, self._describe(copy) / _COPY_DATA)
+        data.mkdir()
+
+    def give_to(self, data: Path, copy: Copy) -> None:
+        """Replace the data folder of a new unnamed volume by the `copy`."""
+        if data.exists():
+            _rename(data, self._trash / secrets.token_hex(8))
+        _rename(self.copy_data(copy.name, copy.id), data)
+        self.discard(copy.name, copy.id)
 
     def is_filled(self, name: str) -> bool:
         """Return whether the volume has or had content. Otherwise, `fill` may be called."""
@@ -227,10 +241,11 @@ class Disk:
     def _copy(self, name: str, copy_id: str) -> Copy | None:
         """Return the copy. Discard a folder whose data has not arrived, or has been installed."""
         folder = self.copy_folder(name, copy_id)
-        match _read(folder / _COPY_FILE):
+        fields = _read(folder / _COPY_FILE)
+        match fields:
             case {"kind": int(kind), "is_complete": bool(is_complete), "at": int(at), "expires_at": int(expires_at)}:
                 known_kind = next((each for each in CopyKind if each == kind), CopyKind.SET_ASIDE)
-                copy = Copy(name, copy_id, known_kind, is_complete, at, expires_at)
+                copy = Copy(name, copy_id, known_kind, is_complete, at, expires_at, _unnamed(fields))
             case _:
                 copy = Copy(name, copy_id)  # data of unknown origin never expires
         if copy.is_complete and not os.path.lexists(folder / _COPY_DATA):
@@ -244,7 +259,7 @@ class Disk:
         self._make_copies_folder()
         _make_folder(folder.parent)
         _make_folder(folder)
-        _write(folder / _COPY_FILE, copy._asdict())
+        _write(folder / _COPY_FILE, copy._asdict() | {"unnamed": copy.unnamed and asdict(copy.unnamed)})
         return folder
 
     def _discard(self, folder: Path) -> Path:
@@ -287,6 +302,13 @@ class Disk:
         folder.mkdir(exist_ok=True)
         _write(folder / _MARKER, fields)
         sync_folder(self._volumes)  # the engine does not sync the folder that it has created
+
+
+def _unnamed(fields: Mapping[str, Any]) -> UnnamedVolume | None:
+    stored = fields.get("unnamed")
+    if not isinstance(stored, dict):
+        return None
+    return UnnamedVolume(**{key: stored.get(key, default) for key, default in asdict(UnnamedVolume()).items()})
 
 
 def _checked(name: str) -> str:

@@ -226,7 +226,8 @@ class VolumeReconciler:
     def _step(self, home: VolumeHome, inventory: Inventory) -> Step:
         found = inventory.volumes.get(home.name)
         content = found.content if found is not None else Content()
-        complete = {copy.id for copy in inventory.copies if copy.name == home.name and copy.is_complete}
+        usable = (copy for copy in inventory.copies if copy.name == home.name or copy.unnamed)
+        complete = {copy.id for copy in usable if copy.is_complete}
         # A copy that a job fills is meant for a later generation.
         complete -= {_filled_copy(job) for job in self._jobs.started if job.name == home.name}
         return rules.next_step(home, content.marker, content.exists, complete)
@@ -309,7 +310,8 @@ def report_of(
             size=size_of(disk.copy_data(copy.name, copy.id)),
             at=copy.at if copy.is_complete else 0,
             expires_at=copy.expires_at,
+            unnamed=copy.unnamed,
         )
         for copy in inventory.copies
     )
-    return NodeVolumes(tuple(ordered[:MAX_VOLUMES]), copies, jobs)
+    return NodeVolumes(tuple(ordered[:MAX_VOLUMES]), copies, jobs, unnamed=inventory.unnamed)

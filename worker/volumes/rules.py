@@ -5,7 +5,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.model import CopyKind, Task, TaskState, VolumeClaim, VolumeHome
+from core.model import CopyKind, Task, TaskState, UnnamedVolume, VolumeClaim, VolumeHome
 
 KEEP_TIME = 24 * 3600 * SECOND
 """How long a node keeps the source of a completed move, and an incomplete copy that no job uses."""
@@ -30,6 +30,7 @@ class Copy(NamedTuple):
     at: int = 0
     """The time of the data; for an incomplete copy, when a job last began to write to it."""
     expires_at: int = 0
+    unnamed: UnnamedVolume | None = None
 
 
 class Step(Enum):

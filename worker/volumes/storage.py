@@ -11,7 +11,7 @@ from weakref import WeakValueDictionary
 
 from core.clock import Clock
 from core.docker.images import engine_name
-from core.model import CopyKind, VolumeHome, VolumeImage, VolumeJob
+from core.model import CopyKind, UnnamedVolume, VolumeHome, VolumeImage, VolumeJob
 from core.settings.volumes import is_name
 from worker.images import Puller
 from worker.images.local import LocalImages
@@ -36,6 +36,7 @@ class Inventory(NamedTuple):
     """The volumes that users have removed through pyswarm's socket."""
     has_trash: bool
     disk: Disk
+    unnamed: tuple[UnnamedVolume, ...] = ()
 
 
 class LocalStorage:
@@ -47,6 +48,8 @@ class LocalStorage:
         self._puller = puller
         self.on_change: Callable[[], None] = lambda: None
         """Called after a job has changed a copy."""
+        self.unnamed: dict[Path, UnnamedVolume] = {}
+        """The unnamed volumes with data, by their folders. Change it only in `change`, together with the copies."""
         self._clock = clock
         self._disks: dict[VolumesFolder, Disk] = {}
         # With one thread, a change finishes before the next one begins, even if its caller is cancelled.
@@ -68,11 +71,11 @@ class LocalStorage:
         return await self.on_disk(lambda disk: disk.data(job.name))
 
     async def work_folder(self, name: str, copy_id: str, kind: CopyKind) -> Path:
-        return await self._change(lambda disk: disk.begin(name, copy_id, kind, self._clock.now()))
+        return await self.change(lambda disk: disk.begin(name, copy_id, kind, self._clock.now()))
 
     async def complete(self, name: str, copy_id: str, at: int) -> None:
         await trees.sync_filesystem(await self.on_disk(lambda disk: disk.copy_folder(name, copy_id)))
-        await self._change(lambda disk: disk.complete(name, copy_id, at))
+        await self.change(lambda disk: disk.complete(name, copy_id, at))
 
     async def complete_folder(self, name: str, copy_id: str) -> Path | None:
         return await self.on_disk(
@@ -86,10 +89,10 @@ class LocalStorage:
         return copy.at
 
     async def replace_copies(self, names: Sequence[str], copy_id: str, by: str) -> None:
-        await self._change(lambda disk: disk.replace(names, copy_id, by))
+        await self.change(lambda disk: disk.replace(names, copy_id, by))
 
     async def delete_copy(self, name: str, copy_id: str) -> None:
-        await self._delete(await self._change(lambda disk: disk.discard(name, copy_id)))
+        await self._delete(await self.change(lambda disk: disk.discard(name, copy_id)))
 
     async def containers(self, name: str) -> Sequence[str]:
         async with self.lock(name):  # so that the result includes a container that is being started
@@ -156,7 +159,9 @@ class LocalStorage:
                 volume.name: Found(volume, disk.content(volume.name) if volume.is_local else Content(exists=True))
                 for volume in listed
             }
-            return Inventory(volumes, disk.copies(), disk.removed(), bool(disk.trash()), disk)
+            return Inventory(
+                volumes, disk.copies(), disk.removed(), bool(disk.trash()), disk, tuple(self.unnamed.values())
+            )
 
         return await self.on_disk(read)
 
@@ -206,7 +211,8 @@ class LocalStorage:
             # The names of files would differ in each attempt, and each new message is a write to the Raft log.
             raise VolumeError(f"{error.strerror}; check {folder.path}, its mounts and its free space") from error
 
-    async def _change(self, work: Callable[[Disk], T]) -> T:
+    async def change(self, work: Callable[[Disk], T]) -> T:
+        """Like `on_disk`, but cause a new report."""
         try:
             return await self.on_disk(work)
         finally:

@@ -95,6 +95,14 @@ def _volumes_of_node(node: Node) -> Iterable[str]:
     return [*(volume.name for volume in node.volumes.volumes), *(copy.name for copy in node.volumes.copies)]
 
 
+def _with_unnamed_data(node: Node) -> Iterable[str]:
+    """Return the ids of the services that have data in unnamed volumes on the node."""
+    if node.volumes is None:
+        return ()
+    set_aside = (copy.unnamed for copy in node.volumes.copies if copy.unnamed)
+    return {volume.service_id for volume in (*node.volumes.unnamed, *set_aside)}
+
+
 def _keys_and_addresses(node: Node) -> Iterable[str]:
     if (tunnel := node.tunnel) is None:
         return ()
@@ -164,7 +172,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(
         Node,
         "node",
-        indexes={"volume": _volumes_of_node, "tunnel": _keys_and_addresses},
+        indexes={"volume": _volumes_of_node, "tunnel": _keys_and_addresses, "unnamed": _with_unnamed_data},
         shown_name=lambda node: node.spec.name or (node.description.hostname if node.description else ""),
         watched=_without_volumes,
     ),

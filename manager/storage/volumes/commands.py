@@ -25,6 +25,7 @@ from manager.queries import members
 from manager.queries.bindings import claimants, policy_of, present, users_of
 from manager.queries.nodes import has_feature, hostname_of, is_usable
 from manager.queries.tasks import is_dead, is_live
+from manager.queries.teams import team_of
 from manager.state.store import Transaction, View, lookup
 from manager.storage.target_secrets import check_credentials
 from manager.storage.volumes import advice, homes, partners, runs, transfers
@@ -133,7 +134,7 @@ def _adopt(tx: Transaction, request: _Request) -> None:
 
 
 def _adopt_on(tx: Transaction, node: Node, volume: Volume, copy_id: str, request: _Request) -> None:
-    origin = _origin(node, volume, copy_id)
+    origin = _origin(tx, node, volume, copy_id)
     _check_members_are_stopped(tx, volume)
     if origin:
         _check_can_be_set_aside(tx, volume, node)
@@ -148,7 +149,7 @@ def _adopt_on(tx: Transaction, node: Node, volume: Volume, copy_id: str, request
     tx.update(replace(homes.with_other_data(volume, node, request.now, has_data=True, origin=origin), left=None))
 
 
-def _origin(node: Node, volume: Volume, copy_id: str) -> str:
+def _origin(view: View, node: Node, volume: Volume, copy_id: str) -> str:
     """Return the id of the copy to adopt, or an empty string for the engine's volume.
 
     A set-aside copy must be named, unless it is clearly the data that the volume has left behind.
@@ -160,6 +161,8 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
         raise FailedPrecondition(f"{host} has not reported its volumes: update pyswarm on that node")
     copies = partners.set_aside_on(node, name)
     if copy_id:
+        unnamed = (copy for copy in node.volumes.copies if copy.unnamed)
+        copies += [copy for copy in unnamed if team_of(view, copy.name) == team_of(view, name)]
         if all(copy.id != copy_id for copy in copies):
             raise NotFound(f"{host} has no set-aside copy {copy_id} of {name}: see `pyswarm volume inspect --pretty`")
         return copy_id

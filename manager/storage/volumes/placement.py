@@ -5,11 +5,13 @@ from dataclasses import replace
 from core.ids import IdSource
 from core.model import Node, Service, Task, TransferStep, Volume, VolumeClaim
 from core.settings.volumes import GROUP
+from manager.allocator.hostnames import name_of
 from manager.queries.bindings import Binding, bindings_of, claimants, must_be_replaced
 from manager.queries.mounts import has_named_volumes
 from manager.queries.nodes import hostname_of
 from manager.queries.tasks import is_dead, is_live
 from manager.queries.teams import team_of
+from manager.queries.update_order import is_safe
 from manager.scheduler.bound import Destination
 from manager.state.store import Transaction, View
 from manager.storage.volumes import advice, homes
@@ -119,6 +121,9 @@ def with_owner(view: View, volume: Volume, task: Task) -> Volume:
     """Record the task's slot as the volume's owner, unless another service is the owner."""
     if volume.service_name != task.service_name and view.service_by_name(volume.service_name) is not None:
         return volume
+    service = view.service(task.service_id)
+    if service is not None and is_safe(view, service) and (hostname := name_of(task)):
+        volume = replace(volume, task_hostname=hostname)
     return replace(volume, service_name=task.service_name, slot=task.slot)
 
 

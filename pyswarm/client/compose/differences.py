@@ -21,10 +21,7 @@ _SHORT_START = 30 * SECOND
 def differences(stack: Stack) -> Iterator[str]:
     services = {key: Section(table, f"services.{key}") for key, table in stack.services.items()}
     has_socket = any(map(_mounts_socket, services.values()))
-    for key, service in services.items():
-        # In a file for a cluster, an unnamed volume is the way to give each task a folder to share with its sidecar.
-        if "deploy" not in service or all(attached.main != key for attached in stack.sidecars.values()):
-            yield from _unnamed_volumes(service, key)
+    for service in services.values():
         if has_socket and "container_name" in service:
             yield service.warning(
                 "container_name",
@@ -61,6 +58,15 @@ def short_starts(stack: Stack) -> Iterator[str]:
         # Compose also fails if a service for which others wait becomes unhealthy, so those times are known to suffice.
         if not _is_for_a_cluster(service, key, stack) and not is_awaited(key, stack.services, HEALTHY):
             yield from _short_start(service.section("healthcheck"))
+
+
+def lost_volumes(stack: Stack) -> Iterator[str]:
+    """Yield a warning for each unnamed volume in the files. The policy `safe` keeps their data."""
+    for key, table in stack.services.items():
+        service = Section(table, f"services.{key}")
+        # In a file for a cluster, an unnamed volume is the way to give each task a folder to share with its sidecar.
+        if "deploy" not in service or all(attached.main != key for attached in stack.sidecars.values()):
+            yield from _unnamed_volumes(service, key)
 
 
 def _is_for_a_cluster(service: Section, key: str, stack: Stack) -> bool:

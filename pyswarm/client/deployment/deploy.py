@@ -65,7 +65,8 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
             lines.append(not_deployed(stack, bool(before)))
         raise OperationFailed("\n".join(lines) + hints) from None
     if options.wait:  # only a container shows its image's volumes
-        warn_of_data(client, [spec for spec in desired.services if spec["Name"] not in before], set(), reporter)
+        created = [spec for spec in desired.services if spec["Name"] not in before]
+        warn_of_data(client, created, {} if options.has_plans else None, set(), reporter)
     if any(map(is_cron_job, desired.services)):
         report_schedules(objects_of(client, "services", stack), reporter)
 

@@ -8,7 +8,7 @@ from core.errors import InvalidArgument, PermissionDenied
 from core.host_addresses import PortHolders, with_address
 from core.settings.labels import STACK
 from core.settings.teams import stack_of
-from pyswarm.client.compose.differences import short_starts, unexpected_restarts
+from pyswarm.client.compose.differences import lost_volumes, short_starts, unexpected_restarts
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.families import lost_settings, mistaken_keys
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
@@ -89,6 +89,8 @@ def desired_stack(
     if options.is_safe:
         services = with_safe_defaults(services, stack, options.has_watch)
     for warning in () if options.is_safe else once_each(short_starts(stack)):
+        reporter.warn_once(warning)
+    for warning in () if options.has_plans else once_each(lost_volumes(stack)):
         reporter.warn_once(warning)
     deployed = {service["Spec"]["Name"] for service in existing}
     new_keys = [key for key in stack.services if service_name(name, key) not in deployed]

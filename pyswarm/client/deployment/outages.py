@@ -27,6 +27,8 @@ def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.T
     if plan.get("LacksRoom"):
         return _announcement(spec, [f"{plan['Why']}. Add a node, or lower `{plan['Key']}`"])
     reasons = obstacles(spec, specs)
+    if plan.get("IsStateful") and not reasons:
+        return _announcement(spec, [plan["Why"]])
     if (spec.get("UpdateConfig") or {}).get("Order") == STOP_FIRST:
         reasons.append("its `update_config` has the order stop-first")
     if ports is None:

@@ -34,9 +34,10 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
     drop_default_orders(specs)
     restarted = {item["Name"] for item in changed_services(tried["Release"])}
     replaced = [spec for name, spec in specs.items() if name in restarted]
-    unannounced = announce(specs, replaced, running_tasks(client, stack, before), new_plans(tried, options), reporter)
-    warn_of_data(client, replaced, unannounced, reporter)
-    for warning in _lost_volumes(replaced):
+    plans = new_plans(tried, options)
+    unannounced = announce(specs, replaced, running_tasks(client, stack, before), plans, reporter)
+    warn_of_data(client, replaced, plans, unannounced, reporter)
+    for warning in () if options.has_plans else _lost_volumes(replaced):
         reporter.warn(warning)
     release = submit(client, stack, "releases", request, reporter)["Release"]
     for line in (heading(release), *plan_lines(release)):

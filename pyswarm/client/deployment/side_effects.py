@@ -22,7 +22,7 @@ from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import hazards_of, report
 from pyswarm.client.lookups import filters_for, network_names, specs_of
 from pyswarm.client.stopping import is_job
-from pyswarm.client.texts.plans import Plans, plans_of
+from pyswarm.client.texts.plans import Plans, plans_of, runs_twice
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
@@ -61,7 +61,7 @@ def warn_of_deployment(
     running = running_tasks(client, desired.name, existing)
     _warn_of_edits(client, desired, running, replaced, options, reporter)
     unannounced = announce(specs, replaced, running, plans, reporter)
-    warn_of_data(client, [*replaced, *others], unannounced, reporter)
+    warn_of_data(client, [*replaced, *others], plans, unannounced, reporter)
     if options.is_safe and may_change:
         warn_of_moves(specs_of(existing), specs, networks, reporter)
 
@@ -118,13 +118,15 @@ def announce(
 
 
 def warn_of_data(
-    client: Client, specs: Sequence[api.ServiceSpec], unannounced: Unannounced, reporter: Reporter
+    client: Client, specs: Sequence[api.ServiceSpec], plans: Plans | None, unannounced: Unannounced, reporter: Reporter
 ) -> None:
     """Warn of the unnamed volumes of the services, and of the `unannounced` hazards of their restarts."""
     checked = {spec["Name"]: spec for spec in specs if not is_job(spec)}
     if not checked:
         return
     proposal: api.Proposal = {"Services": with_placeholder_ids(list(checked.values())), "Restarted": list(checked)}
+    if plans is not None:
+        proposal["Overlapping"] = [name for name, plan in plans.items() if runs_twice(plan)]
     for hazard in hazards_of(client, proposal):
         if hazard["Code"] == HazardCode.UNNAMED_VOLUME or (hazard["Code"], hazard["Service"]) in unannounced:
             report([hazard], reporter.warn_once)

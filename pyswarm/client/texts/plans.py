@@ -7,6 +7,7 @@ from pyswarm.common import api
 
 Plans = Mapping[str, api.UpdatePlan]
 """By the names of the services, in the order of the release."""
+BOTH_RUN = "old and new tasks run at the same time: if they must not, as with a scheduler, write `order: stop-first`"
 
 
 def plans_of(release: api.Release | None) -> Plans:
@@ -22,7 +23,13 @@ def plan_lines(release: api.Release | None) -> Iterator[str]:
         if "Method" in plan:
             line = f"{name}: {plan['Method']}, because {reason_for(plan)}"
             awaited = waits_of(release, plan)
-            yield f"{line}; waits for {awaited}" if awaited else line
+            if awaited:
+                line += f"; waits for {awaited}"
+            yield f"{line}; {BOTH_RUN}" if plan["Method"] in (Method.SWITCH, Method.BATCHES) else line
+
+
+def runs_twice(plan: api.UpdatePlan) -> bool:
+    return plan.get("Method") in (Method.SWITCH, Method.BATCHES, Method.CANARY)
 
 
 def reason_for(plan: api.UpdatePlan) -> str:

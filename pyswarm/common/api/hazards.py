@@ -35,6 +35,7 @@ class ProposedChanges(TypedDict, total=False):
     Services: Sequence[ServiceSpec]
     Removed: Sequence[str]
     Restarted: Sequence[str]
+    Overlapping: Sequence[str]
     Rebalanced: Sequence[str]
     Promoted: Sequence[str]
     CancelledStack: str

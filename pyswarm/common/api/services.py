@@ -241,6 +241,7 @@ class UpdatePlan(TypedDict, total=False):
     Key: str
     Outage: bool
     LacksRoom: bool
+    IsStateful: bool
     Awaits: list[str]
     """The services that must be ready or complete first."""
     Follows: list[str]

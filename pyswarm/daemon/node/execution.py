@@ -16,6 +16,7 @@ from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
 from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.executor.sockets import Kind, SocketMounts
+from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.images.service import ImageService
 from worker.images.synced_layers import SyncedLayers
 from worker.network import Networks
@@ -95,6 +96,7 @@ class Execution:
             proxy=self.proxy,
             layers=layers,
             first_copies=FirstCopies(state.first_copy, backend.volumes) if config.executor == "docker" else None,
+            unnamed=UnnamedVolumes(backend.containers, self.volumes.storage),
         )
 
     async def close(self) -> None:

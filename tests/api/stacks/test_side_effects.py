@@ -57,7 +57,7 @@ async def test_outages_of_restarted_services_are_announced_with_advice(stack, cl
 
 async def test_volume_of_an_image_has_a_warning_whose_advice_ends_it(stack, cluster: MemoryCluster):
     text = "services: {db: {image: postgres, volumes: [%s]}}\nvolumes: {data: {}}"
-    await stack("deploy", text % "")
+    await stack("deploy", text % "", policy="swarm")
     (task,) = cluster.tasks.values()
     status = replace(task.status, container=replace(task.status.container, image_volumes=("/data/",)))
     await cluster.write(lambda tx: tx.update(replace(task, status=status)))

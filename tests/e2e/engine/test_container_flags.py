@@ -183,12 +183,10 @@ async def test_missing_source_of_a_bind_mount_is_created(node, tmp_path):
     assert (tmp_path / "made").is_dir()
 
 
-async def test_option_too_new_for_the_engine_is_rejected_with_the_reason(engine, node):
-    version = tuple(map(int, engine.request("GET", "/version")["ApiVersion"].split(".")))
-    check = health("CMD", "true", start_interval=SECOND)
-    status = await node.run(make_task(*SLEEP, health_check=check))
-    assert status.state is (TaskState.RUNNING if version >= (1, 44) else TaskState.REJECTED)
-    assert version >= (1, 44) or "too old for a start interval of health checks" in status.err
+async def test_start_interval_works_on_every_engine(node):
+    hour = 3600 * SECOND
+    check = HealthCheck(("CMD", "true"), interval=hour, start_period=hour, start_interval=SECOND)
+    assert (await node.run(make_task(*SLEEP, health_check=check))).state is TaskState.RUNNING
 
 
 async def test_templates_are_expanded(engine, node):

@@ -112,7 +112,8 @@ def test_server_error_is_ready_only_while_the_old_task_responds_with_one(shop: S
 def test_volume_of_an_image_is_reported(shop: Shop, node: str) -> None:
     (shop.folder / "Dockerfile").write_text("FROM busybox\nVOLUME /state /named\n")
     service = {"build": ".", "command": "sleep 3600", "stop_grace_period": "0s", "volumes": [f"{node}:/named"]}
-    output = shop.deploy({"app": service | {"deploy": on(node)}}, volumes={node: {}})
-    for text in (output, shop.run("plan", "--resolve-image=never", "shop")):
+    policy = "--release-policy=swarm"
+    output = shop.deploy({"app": service | {"deploy": on(node)}}, policy, "--detach=false", volumes={node: {}})
+    for text in (output, shop.run("plan", "--resolve-image=never", policy, "shop")):
         assert "the data of shop_app in /state is lost with each task" in text
         assert "in /named is lost" not in text

@@ -22,6 +22,7 @@ from worker.executor.containers import (
     NoImage,
     Running,
     StartError,
+    UnnamedFolders,
 )
 from worker.executor.docker import logs, sidecars
 from worker.executor.docker.config import (
@@ -38,9 +39,9 @@ from worker.executor.docker.early_checks import EarlyChecks
 from worker.executor.docker.health import health_of_state, start_config, why_unhealthy
 from worker.executor.docker.run_options import is_about_tuning
 from worker.executor.docker.swarm_writers import SwarmWriters
-from worker.executor.docker.table import ContainerTable, DockerContainer, record_health
-from worker.executor.docker.volumes import remove_unused
-from worker.executor.health_checks import effective_check, has_early_checks
+from worker.executor.docker.table import ContainerTable, record_health
+from worker.executor.docker.volumes import remove_unused, unnamed_folders
+from worker.executor.health_checks import early_plan, effective_check
 from worker.executor.labels import CLUSTER_LABEL, NODE_LABEL
 from worker.network import Attachment
 from worker.network.default_route import corrections, run_inside
@@ -71,10 +72,10 @@ class DockerContainers(ContainerTable):
         options = task.spec.container.run_options or RunOptions()
         config = container_config(task, self._labels[CLUSTER_LABEL], self._labels[NODE_LABEL], version, new.attachments)
         config["Image"] = new.image
-        if period := settings_of(task.spec).ready.start_period:
+        if settings_of(task.spec).ready.start_period:
             with ignoring(HTTPStatus.NOT_FOUND):  # then `create` raises NoImage
                 of_image = (await self._engine.inspect_image(new.image)).get("Config") or {}
-                if check := effective_check(task.spec.container.health_check, of_image, period):
+                if check := effective_check(task.spec, of_image):
                     config["Healthcheck"] = (config.get("Healthcheck") or {}) | start_config(check, version)
         files = (mount_config(mount, version) for mount in new.files)
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *files]
@@ -112,7 +113,7 @@ class DockerContainers(ContainerTable):
         pid, settings = details["State"]["Pid"], details["NetworkSettings"]
         await self._correct_routes(container, pid, attachments)
         record_health(container, health_of_state(details["State"]))
-        self._check_early(container, task, details.get("Config", {}))
+        self._check_early(container, task, pid, details.get("Config", {}))
         address = next(
             (found["IPAddress"] for found in (settings["Networks"] or {}).values() if found["IPAddress"]), ""
         )
@@ -150,6 +151,11 @@ class DockerContainers(ContainerTable):
             return [mount["Source"] for mount in (await self._engine.inspect(container.id))["Mounts"]]
         return ()
 
+    async def unnamed_folders(self, container: Container) -> UnnamedFolders:
+        with ignoring(HTTPStatus.NOT_FOUND):
+            return unnamed_folders(await self._engine.inspect(container.id))
+        return UnnamedFolders({})
+
     async def image_id(self, container: Container) -> str:
         return str((await self._engine.inspect(container.id))["Image"])
 
@@ -172,14 +178,14 @@ class DockerContainers(ContainerTable):
     async def why_ended(self, container: Container) -> str:
         if not (details := await self._details(container)):
             return ""
-        state, is_signalled = details["State"], isinstance(container, DockerContainer) and container.was_signalled
+        state = details["State"]
         if state["OOMKilled"]:
             return OUT_OF_MEMORY
         # containerd can lose the kernel's OOM event, or send it after the exit, above all just after a start.
         if any(container.id in cgroup for cgroup in await asyncio.to_thread(cgroups_with_oom_kills)):
             return OUT_OF_MEMORY
         # The kernel's log omits frequent kills, and a daemon in a container may not read it.
-        if state["ExitCode"] == _KILLED and not is_signalled and details["HostConfig"].get("Memory"):
+        if state["ExitCode"] == _KILLED and not container.was_signalled and details["HostConfig"].get("Memory"):
             return f"it was killed, probably because {OUT_OF_MEMORY}"
         return str(state["Error"])
 
@@ -200,12 +206,16 @@ class DockerContainers(ContainerTable):
         folder = Path((await self._engine.info())["DockerRootDir"], "containers")
         return {task_id: folder / container.id for task_id, container in self._by_task.items()}
 
-    def _check_early(self, container: Container, task: Task, config: Object) -> None:
+    def _check_early(self, container: Container, task: Task, pid: int, config: Object) -> None:
         """Start the early health checks if the task has them. `config` is the inspected container's Config."""
-        check = effective_check(task.spec.container.health_check, config, settings_of(task.spec).ready.start_period)
-        if check is None or not has_early_checks(task.spec, check) or container.id in self._early_checks:
+        check = effective_check(task.spec, config)
+        if check is None or container.id in self._early_checks:
             return
-        job = asyncio.create_task(EarlyChecks(self._engine, container, config, check).run())
+        has_start_interval = bool(config.get("Healthcheck", {}).get("StartInterval"))
+        plan = early_plan(task.spec, config, check, has_start_interval)
+        if plan is None:
+            return
+        job = asyncio.create_task(EarlyChecks(self._engine, container, config, check).run(plan, pid))
         self._early_checks[container.id] = job
         job.add_done_callback(lambda _: self._early_checks.pop(container.id))
         container.ended.add_done_callback(lambda _: job.cancel())

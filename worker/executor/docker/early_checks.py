@@ -1,4 +1,4 @@
-"""Runs a new container's health check each second, at times at which the engine would wait for its whole interval.
+"""Runs a new container's health check at times at which the engine would wait for its whole interval.
 
 Engines before version 25 have no start interval, and later ones use it only in the start period. Only a success of an
 early check counts.
@@ -15,7 +15,7 @@ from worker.executor.containers import Container
 from worker.executor.docker.execs import DockerExecs
 from worker.executor.docker.health import Health
 from worker.executor.execs import execute
-from worker.executor.health_checks import EARLY_INTERVAL, command_of
+from worker.executor.health_checks import EarlyPlan, command_of
 from worker.task_errors import TaskError, TemporaryError
 
 
@@ -27,20 +27,14 @@ class EarlyChecks:
         self._container = container
         self._check = check
         self._command = command_of(check, config)
-        self._has_start_interval = bool(config["Healthcheck"].get("StartInterval"))
 
-    async def run(self) -> None:
+    async def run(self, plan: EarlyPlan, pid: int) -> None:
         """Record the container's health until the engine has found it. The caller cancels this at its end."""
-        if self._has_start_interval:
-            await asyncio.sleep(self._check.start_period / SECOND)
-        while True:
-            await asyncio.sleep(EARLY_INTERVAL / SECOND)
-            if self._container.healthy.done() or self._container.unhealthy.done():
-                return
+        container = self._container
+        async for _ in plan.turns(pid, lambda: container.healthy.done() or container.unhealthy.done()):
             if await self._passes():
-                break
-        self._container.record_health(True)
-        await self._count_failures(time.time())
+                container.record_health(True)
+                await self._count_failures(time.time())
 
     async def _passes(self) -> bool:
         """Run the check to its end, because the engine cannot kill it. A success after the timeout does not count."""

@@ -8,7 +8,6 @@ from typing import Any
 from core.clock import SECOND
 from core.model import HealthCheck
 from worker.executor.containers import unhealthy_error
-from worker.task_errors import TaskError
 
 _START_INTERVAL_API = (1, 44)
 _DEFAULT_RETRIES = 3
@@ -23,20 +22,15 @@ class Health(Enum):
 
 
 def health_config(check: HealthCheck | None, api_version: tuple[int, int]) -> dict[str, Any] | None:
-    """Return the engine's Healthcheck. Raises TaskError if the engine would ignore a field."""
+    """Return the engine's Healthcheck. On an old engine, `EarlyChecks` provides the start interval."""
     if check is None:
         return None
-    if check.start_interval and api_version < _START_INTERVAL_API:
-        raise TaskError(
-            "this node's engine is too old for a start interval of health checks; remove the start interval or upgrade "
-            "the engine (API 1.44)"
-        )
     config: dict[str, Any] = {
         "Test": list(check.test),
         "Interval": check.interval,
         "Timeout": check.timeout,
         "StartPeriod": check.start_period,
-        "StartInterval": check.start_interval,
+        "StartInterval": check.start_interval if api_version >= _START_INTERVAL_API else 0,
         "Retries": check.retries,
     }
     return {key: value for key, value in config.items() if value}

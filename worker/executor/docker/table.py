@@ -42,8 +42,6 @@ log = logger("worker.docker")
 class DockerContainer(Container):
     unnamed_volumes: Sequence[str] = ()
     """Those of its main container, if it is a sidecar."""
-    was_signalled: bool = False
-    """Whether the engine has sent it a signal, as for `docker kill`."""
 
 
 class ContainerTable:
@@ -151,6 +149,9 @@ class ContainerTable:
             if container.id not in listed and self._by_task.get(task_id) is container:
                 self.forget(task_id)
         if adopt:
+            for container in before.values():  # an engine closes its event stream before it stops the containers
+                has_exited = container.id in listed and listed[container.id]["State"] == "exited"
+                container.was_signalled |= has_exited and not container.ended.done()
             for entry in listed.values():
                 if (task_id := task_of(entry)) and task_id not in self._by_task:
                     self.add(task_id, entry["Id"], entry["Labels"])

@@ -4,14 +4,18 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from datetime import datetime
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
+from core.clock import SECOND
 from core.settings.volumes import options_digest
 from worker.engine.calls import Engine, EngineError, container_root, ignoring
+from worker.executor.containers import UnnamedFolders
 from worker.executor.docker.sidecars import subpath_volumes, unnamed_volumes
 from worker.executor.docker.table import OVERLAP, task_of
+from worker.executor.sharing import normal_target
 from worker.volumes.engine import (
     VOLUME_LABEL,
     EngineVolume,
@@ -107,6 +111,20 @@ async def remove_unused(engine: Engine, unnamed: Iterable[str]) -> None:
     for name in filter(_ANONYMOUS.fullmatch, unnamed):
         with ignoring(HTTPStatus.NOT_FOUND), ignoring(HTTPStatus.CONFLICT):
             await engine.remove_volume(name)
+
+
+def unnamed_folders(container: Mapping[str, Any]) -> UnnamedFolders:
+    """Return the folders of the local volumes that the engine has created for the inspected container."""
+    requests = {normal_target(mount["Target"]): mount for mount in container["HostConfig"].get("Mounts") or ()}
+    folders = {}
+    for mount in container["Mounts"]:
+        target = normal_target(mount["Destination"])
+        request = requests.get(target, {})
+        driver = request.get("VolumeOptions", {}).get("DriverConfig") or {}
+        if mount.get("Driver") == "local" and not request.get("Source") and not driver.get("Options"):
+            folders[target] = Path(mount["Source"])
+    created_at = int(datetime.fromisoformat(container["Created"]).timestamp() * SECOND)
+    return UnnamedFolders(folders, container["Image"], created_at)
 
 
 def _volume(entry: Mapping[str, Any]) -> EngineVolume:

@@ -11,7 +11,7 @@ from core.clock import SECOND
 from core.model import HealthCheck
 from core.units import format_duration
 from worker.executor.containers import TIMED_OUT
-from worker.executor.health_checks import EARLY_INTERVAL, command_of, has_early_checks
+from worker.executor.health_checks import EarlyPlan, command_of, early_plan
 from worker.executor.native import health
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.health import CheckResult, Health, HealthStatus
@@ -25,19 +25,16 @@ RunCheck = Callable[[NativeContainer, Sequence[str], float], Awaitable[tuple[int
 async def keep_checking(container: NativeContainer, check: HealthCheck, run: RunCheck) -> None:
     """Update the container's health until cancelled."""
     async with asyncio.TaskGroup() as group:
-        if has_early_checks(container.task.spec, check):
-            group.create_task(_check_early(container, check, run))
+        if plan := early_plan(container.task.spec, container.record.image_config, check, has_start_interval=True):
+            group.create_task(_check_early(container, check, plan, run))
         group.create_task(_check_regularly(container, check, run))
 
 
-async def _check_early(container: NativeContainer, check: HealthCheck, run: RunCheck) -> None:
-    """Continue the frequent checks after the start period, until the first success. Their failures do not count."""
+async def _check_early(container: NativeContainer, check: HealthCheck, plan: EarlyPlan, run: RunCheck) -> None:
+    """Run further checks until the first success. Their failures do not count."""
     age = time.time_ns() - container.state.started_at
-    await asyncio.sleep((check.start_period - age) / SECOND)
-    while True:
-        await asyncio.sleep(EARLY_INTERVAL / SECOND)
-        if container.health.status is not HealthStatus.STARTING:
-            return
+    pid = container.state.process.pid if container.state.process else 0
+    async for _ in plan.turns(pid, lambda: container.health.status is not HealthStatus.STARTING, age):
         if container.is_paused:
             continue
         result = await _result(container, check, run)

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 from core.model import Mount, Task
-from core.settings.service import settings_of
 from worker.executor.containers import Container
 from worker.executor.health_checks import effective_check
 from worker.executor.native.cgroups import Cgroup
@@ -28,9 +27,7 @@ class NativeContainer(Container):
         self.runtime = runtime
         self.cgroup = Cgroup(record.cgroup)
         self.state = State()
-        spec = record.task.spec
-        start_period = settings_of(spec).ready.start_period
-        self.check = effective_check(spec.container.health_check, record.image_config, start_period)
+        self.check = effective_check(record.task.spec, record.image_config)
         self.health = Health()
         """It has a meaning only with a `check`."""
         self.pause_count = 0

@@ -27,6 +27,7 @@ from worker.executor.containers import (
     NewContainer,
     Running,
     StartError,
+    UnnamedFolders,
     unhealthy_error,
 )
 from worker.executor.native import checks, logs, sidecars
@@ -42,7 +43,7 @@ from worker.executor.native.network.tasks import TaskNetworks
 from worker.executor.native.records import DAMAGED, Record, Status, current_boot, read_record, read_state, write_record
 from worker.executor.native.runtime import Runtime, find_runtime, runtime_for
 from worker.executor.native.signals import parse_signal
-from worker.executor.native.volumes.tasks import TaskVolumes
+from worker.executor.native.volumes.tasks import TaskVolumes, unnamed_folders
 from worker.network import Attachment
 from worker.task_errors import TaskError, TemporaryError
 
@@ -217,6 +218,11 @@ class NativeContainers:
 
     async def mount_sources(self, container: Container) -> Sequence[str]:
         return [mount.source for mount in _own(container).task.spec.container.mounts]
+
+    async def unnamed_folders(self, container: Container) -> UnnamedFolders:
+        record = _own(container).record
+        folders = unnamed_folders(record.task.spec.container, record.image_config, _own(container).folder.path)
+        return UnnamedFolders(folders, record.image_id, record.created_at)
 
     async def image_id(self, container: Container) -> str:
         return _own(container).record.image_id

@@ -1,6 +1,7 @@
 """Chooses between a switch, batches and stop-first by a service's settings. The first rule that applies decides."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from core.model import (
@@ -24,7 +25,7 @@ from manager.queries.conditions import MAY_SERVE, condition_of
 from manager.queries.members import quorum_of
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import replaces_tasks, replicas_of
-from manager.queries.update_order import ORDERED, asks_to_start_first, is_ordered
+from manager.queries.update_order import ORDERED, asks_to_start_first, is_ordered, why_stateful
 from manager.routing.ports import ports_of
 from manager.storage.volumes.problems import exclusive_after_update
 from manager.trials.canary_checks import shared_change
@@ -36,6 +37,7 @@ _ORDER = "deploy.update_config.order"
 class _Rule(NamedTuple):
     why: str
     key: str = ""
+    is_stateful: bool = False
 
 
 def method_for(change: GroupChange) -> UpdatePlan:
@@ -45,9 +47,9 @@ def method_for(change: GroupChange) -> UpdatePlan:
     if not change.release.is_rollback and needs_canary(change.view, change.before, change.service.spec):
         return UpdatePlan(Method.CANARY, "it has canary settings", "x-canary")
     if rule := next(_against_overlap(change), None):
-        return stop_first(change, *rule)
+        return replace(stop_first(change, rule.why, rule.key), is_stateful=rule.is_stateful)
     if rule := next(_against_switch(change, change.before), None):
-        return UpdatePlan(Method.BATCHES, *rule)
+        return UpdatePlan(Method.BATCHES, rule.why, rule.key)
     return UpdatePlan(Method.SWITCH, "it is a server that may run twice", updates.SWITCH)
 
 
@@ -71,6 +73,8 @@ def _against_overlap(change: GroupChange) -> Iterator[_Rule]:
     for member in change.services:
         for name in exclusive_after_update(view, member):
             yield _Rule(f"volume {name} allows one writer", volumes.SHARING)
+    if reason := why_stateful(view, service, change.release):
+        yield _Rule(reason, _ORDER, is_stateful=True)
     if asks_to_start_first(view, service, change.release.is_rollback):
         return
     # The order is stop-first. The remaining rules say why start-first is not the service's default.

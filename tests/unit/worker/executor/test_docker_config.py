@@ -285,9 +285,6 @@ def test_options_that_an_old_engine_would_ignore_are_refused():
     mount = Mount(MountType.VOLUME, "data", "/dst", volume=VolumeOptions(subpath="in"))
     with pytest.raises(TaskError, match=r"mount /dst: this node's engine is too old .*API 1\.45"):
         config_of(ContainerSpec(mounts=(mount,)), api=(1, 44))
-    check = HealthCheck(("CMD", "true"), start_interval=10**9)
-    with pytest.raises(TaskError, match=r"too old for a start interval of health checks.*API 1\.44"):
-        config_of(ContainerSpec(health_check=check), api=(1, 43))
 
 
 def test_old_engine_creates_the_missing_source_of_a_bind_mount():

@@ -5,8 +5,9 @@ import pytest
 from core.clock import SECOND
 from core.model import ContainerSpec, HealthCheck, TaskSpec
 from core.settings.ready import START_PERIOD
+from worker.executor import health_checks
 from worker.executor.docker.health import start_config
-from worker.executor.health_checks import effective_check, has_early_checks
+from worker.executor.health_checks import EarlyPlan, early_plan, effective_check
 
 PERIOD = 300 * SECOND
 
@@ -27,8 +28,40 @@ def test_label_gives_early_checks_unless_there_is_a_start_interval(
     own: HealthCheck, of_image: dict[str, int], period: int, start_interval: int, is_early: bool
 ):
     spec = TaskSpec(ContainerSpec(health_check=own), service_labels={START_PERIOD: f"{period}ns"})
-    check = effective_check(own, {"Healthcheck": {"Test": ["CMD", "true"], **of_image}}, period)
-    assert (check.start_interval, has_early_checks(spec, check)) == (start_interval, is_early)
+    image = {"Healthcheck": {"Test": ["CMD", "true"], **of_image}}
+    check = effective_check(spec, image)
+    assert check.start_interval == start_interval
+    assert bool(early_plan(spec, image, check, has_start_interval=True)) == is_early
+
+
+@pytest.mark.parametrize(
+    ("name", "image", "needs_port"),
+    [
+        ("postgres:17", {}, True),
+        ("own-db", {"ExposedPorts": {"5432/tcp": {}}}, True),
+        ("wiki", {"ExposedPorts": {"3000/tcp": {}}, "Volumes": {"/data": {}}}, True),
+        ("worker", {"ExposedPorts": {"8000/tcp": {}}}, False),
+    ],
+)
+def test_server_with_data_gets_no_further_checks_before_it_listens(name, image, needs_port):
+    spec = TaskSpec(ContainerSpec(name, health_check=HealthCheck(("CMD", "true"))), service_labels={START_PERIOD: "5m"})
+    check = effective_check(spec, image)
+    assert check.start_interval == (check.interval if needs_port else SECOND)
+    assert early_plan(spec, image, check, has_start_interval=True).needs_port == needs_port
+
+
+async def test_temporary_server_and_port_mapper_cause_no_early_check(monkeypatch):
+    phases = [[], [("127.0.0.1", 5432)], [("::", 4369), ("::", 25672)], [("::", 5672)]]
+    monkeypatch.setattr(health_checks, "listeners_of", lambda pid: phases.pop(0))
+    turns = EarlyPlan(interval=1, needs_port=True).turns(1, lambda: not phases)
+    assert [len(phases) async for _ in turns] == [0]
+
+
+def test_start_interval_works_on_an_engine_without_one():
+    own = HealthCheck(("CMD", "true"), start_period=PERIOD, start_interval=2 * SECOND)
+    spec = TaskSpec(ContainerSpec(health_check=own))
+    plan = early_plan(spec, {}, effective_check(spec, {}), has_start_interval=False)
+    assert plan == EarlyPlan(end=PERIOD, interval=2 * SECOND)
 
 
 def test_only_engines_from_version_25_get_the_start_interval():

@@ -83,12 +83,12 @@ def test_health_log_keeps_the_last_five_results() -> None:
 
 def test_each_value_of_a_check_comes_from_the_task_the_image_or_the_default() -> None:
     image = {"Healthcheck": {"Test": ["CMD-SHELL", "probe"], "Interval": 9, "Retries": 7}, "Shell": ["bash", "-c"]}
-    check = effective_check(HealthCheck(interval=2), image)
+    check = effective_check(TaskSpec(ContainerSpec(health_check=HealthCheck(interval=2))), image)
     assert check == HealthCheck(("CMD-SHELL", "probe"), interval=2, timeout=30 * SECOND, start_interval=2, retries=7)
     assert command_of(check, image) == ("bash", "-c", "probe")
     assert command_of(CHECK, image) == ("true",)
-    assert effective_check(HealthCheck(("NONE",)), image) is None
-    assert effective_check(HealthCheck(interval=2), {"Healthcheck": None}) is None
+    assert effective_check(TaskSpec(ContainerSpec(health_check=HealthCheck(("NONE",)))), image) is None
+    assert effective_check(TaskSpec(ContainerSpec(health_check=HealthCheck(interval=2))), {"Healthcheck": None}) is None
 
 
 @pytest.mark.parametrize(

@@ -41,11 +41,7 @@ class TaskVolumes:
         for number, mount in enumerate(volume_mounts(task.spec.container, image_config)):
             user = f"{folder.name}-{number}"
             with _task_errors(mount):
-                if mount.source:
-                    volume = await self._provide(mount)
-                else:
-                    options = (mount.volume or VolumeOptions()).driver_options
-                    volume = Volume(f".{user}", folder / "volumes" / str(number), {}, options)
+                volume = await self._provide(mount) if mount.source else _unnamed(mount, folder, number)
                 async with self.named.lock(volume.name):
                     paths[mount.target] = await self._mount(volume, mount, user, rootfs)
         return paths
@@ -87,6 +83,21 @@ def volume_mounts(spec: ContainerSpec, image_config: Mapping[str, Any]) -> list[
     declared = {normal_target(target) for target in image_config.get("Volumes") or ()}
     own = [mount for mount in spec.mounts if mount.type == MountType.VOLUME]
     return own + [Mount(MountType.VOLUME, target=target) for target in sorted(declared - taken)]
+
+
+def unnamed_folders(spec: ContainerSpec, image_config: Mapping[str, Any], folder: Path) -> dict[str, Path]:
+    """Return the data folders of the unnamed volumes without driver options, by their targets."""
+    folders = {}
+    for number, mount in enumerate(volume_mounts(spec, image_config)):
+        volume = _unnamed(mount, folder, number)
+        if not mount.source and not volume.options:
+            folders[normal_target(mount.target)] = volume.data
+    return folders
+
+
+def _unnamed(mount: Mount, folder: Path, number: int) -> Volume:
+    options = (mount.volume or VolumeOptions()).driver_options
+    return Volume(f".{folder.name}-{number}", folder / "volumes" / str(number), {}, options)
 
 
 @contextmanager

@@ -1,0 +1,235 @@
+"""Passes the data of unnamed volumes from a task to the next one of its slot, under the policy `safe`.
+
+When a task ends, a volume with written files becomes a set-aside copy, which expires after a week. Before a task
+starts, the slot's newest copy replaces its new volume, unless another image brings files of its own for this path.
+Both steps only rename a folder. The node reports the volumes and copies, so that the managers keep the slot here.
+"""
+
+import asyncio
+import io
+import re
+import secrets
+import tarfile
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path, PurePosixPath
+
+from core.clock import SECOND
+from core.files import replace_private_file
+from core.known_software import SCRATCH_FOLDERS, is_store
+from core.logs import logger
+from core.model import Task, UnnamedVolume
+from core.settings.service import settings_of
+from worker.executor.containers import Container, Containers, UnnamedFolders
+from worker.executor.machine import is_final
+from worker.task_errors import TaskError, TemporaryError
+from worker.volumes.disk import Disk
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.rules import Copy
+from worker.volumes.storage import LocalStorage
+from worker.volumes.written_files import has_files
+
+KEEP_TIME = 7 * 24 * 3600 * SECOND
+_PASSED_ON = ".passed-on"
+"""The suffix of a file beside a volume's data folder, if the data is from an earlier task."""
+_SHORTEST_PAUSE, _LONGEST_PAUSE = 2.0, 60.0
+_PAUSE_FACTOR = 50
+"""Within these limits (s), the pause after a search for written files is this multiple of its duration."""
+_LARGEST_EMPTY_ARCHIVE = 1 << 20
+_LONGEST_PATH_IN_NAME = 100
+
+log = logger("worker.volumes")
+
+
+class _HasFiles(Exception):
+    pass
+
+
+class UnnamedVolumes:
+    """The methods raise TemporaryError, so that no task starts without its data and no container is removed with it."""
+
+    def __init__(self, containers: Containers, storage: LocalStorage) -> None:
+        self._containers = containers
+        self._storage = storage
+        self._tasks: dict[str, Task] = {}
+        """The tasks whose volumes have not been set aside."""
+        self._found: dict[str, UnnamedFolders] = {}
+        self._image_files: dict[tuple[str, str], bool] = {}
+
+    def register(self, task: Task) -> None:
+        if settings_of(task.spec).has_safe_defaults and task.job_iteration is None:
+            self._tasks[task.id] = task
+
+    async def before_start(self, task: Task, container: Container) -> None:
+        """Give the new container the data of the slot's last task, unless that task still runs."""
+        folders = await self._folders_of(task, container)
+        if not folders:
+            return
+        for other in [other for other in self._tasks.values() if _is_same_slot(other, task) and other.id != task.id]:
+            earlier = await self._containers.find(other.id)
+            if earlier is None or not earlier.started:
+                continue
+            if not earlier.ended.done():
+                return
+            await self.after_end(other, earlier)
+        with _retried():
+            for target, folder in folders.items():
+                if not _was_passed_on(folder) and (copy := await self._copy_for(task, container, target)):
+                    await self._storage.change(partial(self._give, folder, copy))
+
+    @contextmanager
+    def watched(self, task: Task, container: Container) -> Iterator[None]:
+        """During the block, report each volume of the running container once it has data."""
+        watching = asyncio.create_task(self._watch(task, container))
+        try:
+            yield
+        finally:
+            watching.cancel()
+
+    async def after_end(self, task: Task, container: Container | None) -> None:
+        """Set the task's written volumes aside. `container` is None if it does not exist."""
+        async with self._storage.lock(f"unnamed volumes of {task.id}"):
+            with _retried():
+                for target, folder in (await self._folders_of(task, container)).items():
+                    volume = await self._with_data(task, container, target, folder)
+                    await self._storage.change(partial(self._set_aside, task, folder, volume))
+            self._tasks.pop(task.id, None)
+            self._found.pop(task.id, None)
+
+    async def _watch(self, task: Task, container: Container) -> None:
+        while True:
+            begin = time.monotonic()
+            with suppress(TemporaryError), _retried():
+                if await self._report(task, container):
+                    return
+            pause = _PAUSE_FACTOR * (time.monotonic() - begin)
+            await asyncio.sleep(min(max(pause, _SHORTEST_PAUSE), _LONGEST_PAUSE))
+
+    async def _report(self, task: Task, container: Container) -> bool:
+        """Report the volumes with data, and return whether all are written."""
+        are_written = True
+        for target, folder in (await self._folders_of(task, container)).items():
+            volume = await self._with_data(task, container, target, folder)
+            if volume is None and is_store(task.spec.container.image, settings_of(task.spec).ready.ports or ()):
+                volume = _described(task, target)
+            if volume is not None and volume != self._storage.unnamed.get(folder):
+                await self._storage.change(partial(self._note, folder, volume))
+            are_written &= volume is not None and volume.is_written
+        return are_written
+
+    async def _folders_of(self, task: Task, container: Container | None) -> Mapping[str, Path]:
+        if task.id in self._tasks and task.id not in self._found and container is not None:
+            self._found[task.id] = await self._containers.unnamed_folders(container)
+        folders = self._found[task.id].by_target if task.id in self._found else {}
+        return {target: folder for target, folder in folders.items() if not _is_scratch(target)}
+
+    async def _with_data(
+        self, task: Task, container: Container | None, target: str, folder: Path
+    ) -> UnnamedVolume | None:
+        """Describe the volume if a task has written files to it."""
+        found = self._found.get(task.id)
+        if found is None or not await asyncio.to_thread(has_files, folder):
+            return None
+        has_image_files = await self._has_image_files(container, found.image_id, target)
+        # The image's files keep their times, which are before the container's creation.
+        since = found.created_at if has_image_files and not _was_passed_on(folder) else None
+        if not await asyncio.to_thread(has_files, folder, since):
+            return None
+        volume = _described(task, target)
+        return replace(volume, image_id=found.image_id, has_image_files=has_image_files, is_written=True)
+
+    async def _copy_for(self, task: Task, container: Container, target: str) -> Copy | None:
+        name = _name_of(_described(task, target))
+        copies = await self._storage.on_disk(lambda disk: disk.copies_of(name))
+        for copy in sorted(copies, key=lambda copy: copy.at, reverse=True):
+            volume = copy.unnamed
+            if volume is None or (volume.service_id, volume.target) != (task.service_id, target):
+                continue
+            image_id = self._found[task.id].image_id
+            if volume.image_id == image_id or not await self._has_image_files(container, image_id, target):
+                return copy
+        return None
+
+    async def _has_image_files(self, container: Container | None, image_id: str, target: str) -> bool:
+        key = image_id, target
+        if key not in self._image_files and container is not None:
+            self._image_files[key] = await self._read_image(container, target)
+        return self._image_files.get(key, False)
+
+    async def _read_image(self, container: Container, target: str) -> bool:
+        """Return whether the image has a file with content in the folder. Empty ones are only placeholders."""
+        archive = io.BytesIO()
+
+        def write(data: bytes) -> None:
+            archive.write(data)
+            if archive.tell() > _LARGEST_EMPTY_ARCHIVE:
+                raise _HasFiles
+
+        try:
+            async with self._storage.lock(f"image of {container.id}"):
+                await self._containers.pack_image_folder(container, target, write)
+        except _HasFiles:
+            return True
+        except TaskError as error:  # as after the image's removal; then all files count as data
+            log.warning("cannot read a folder of an image", folder=target, error=str(error))
+            return False
+        archive.write(bytes(2 * tarfile.BLOCKSIZE))  # without the folder, this end mark is the whole archive
+        archive.seek(0)
+        with tarfile.open(fileobj=archive) as members:
+            return any(member.size for member in members)
+
+    def _note(self, folder: Path, volume: UnnamedVolume, disk: Disk) -> None:
+        self._storage.unnamed[folder] = volume
+
+    def _give(self, folder: Path, copy: Copy, disk: Disk) -> None:
+        assert copy.unnamed is not None
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        inode = disk.copy_data(copy.name, copy.id).stat().st_ino
+        replace_private_file(folder.with_suffix(_PASSED_ON), str(inode).encode())
+        disk.give_to(folder, copy)
+        self._storage.unnamed[folder] = copy.unnamed
+
+    def _set_aside(self, task: Task, folder: Path, volume: UnnamedVolume | None, disk: Disk) -> None:
+        if volume is not None:
+            now = time.time_ns()
+            at = task.status.timestamp if is_final(task.status.state) else now  # an earlier daemon has seen its end
+            copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=now + KEEP_TIME, unnamed=volume)
+            disk.take_from(folder, copy)
+        self._storage.unnamed.pop(folder, None)
+
+
+def _was_passed_on(folder: Path) -> bool:
+    """Return whether the folder has an earlier task's data. The inode tells whether the rename has happened."""
+    try:
+        return folder.with_suffix(_PASSED_ON).read_text() == str(folder.stat().st_ino)
+    except FileNotFoundError:
+        return False
+
+
+def _described(task: Task, target: str) -> UnnamedVolume:
+    return UnnamedVolume(task.service_id, task.service_name, task.slot, target, task.spec.container.image)
+
+
+def _name_of(volume: UnnamedVolume) -> str:
+    """Return the name under which the volume's copies are listed, such as `blog_web.1.var-www-html`."""
+    path = "-".join(re.findall("[A-Za-z0-9_]+", volume.target))
+    return f"{volume.service_name}.{volume.slot}.{path[-_LONGEST_PATH_IN_NAME:]}"
+
+
+def _is_same_slot(task: Task, other: Task) -> bool:
+    return (task.service_id, task.slot) == (other.service_id, other.slot)
+
+
+def _is_scratch(target: str) -> bool:
+    return any(PurePosixPath(target).is_relative_to(folder) for folder in SCRATCH_FOLDERS)
+
+
+@contextmanager
+def _retried() -> Iterator[None]:
+    try:
+        yield
+    except (VolumeError, TaskError, OSError) as error:
+        raise TemporaryError(f"cannot pass on the data of an unnamed volume: {error}") from error

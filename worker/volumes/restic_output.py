@@ -44,7 +44,11 @@ class Fault(Enum):
 
     PASSWORD = r"wrong password"  # noqa: S105
     LOCKED = r"repository is already locked"
-    FULL = r"no space left|quota exceeded|insufficient storage|storage cap exceeded|minimum free (disk|drive)"
+    # SFTP has no code for a full disk or quota, so a write gets the general one.
+    FULL = (
+        r"no space left|quota exceeded|insufficient storage|storage cap exceeded|minimum free (disk|drive)"
+        r"|\bWrite\b.*SSH_FX_FAILURE"
+    )
     SSH_LOGIN = r"Host key verification failed|Permission denied \("
     DENIED = r"Access Denied|signature we calculated|access key ID|Unauthorized|Forbidden|permission denied"
     UNREACHABLE = r"connection (refused|reset|lost)|no such host|no route to host|unreachable|timeout|timed out|resolve"

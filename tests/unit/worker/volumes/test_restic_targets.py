@@ -73,8 +73,11 @@ def small_disk(tmp_path):
 
 
 @pytest.mark.root
-async def test_full_target_takes_backups_again_with_a_lower_keep(small_disk, tmp_path):
-    repository = Repository(new_repository(small_disk / "data"), CREDENTIALS, tmp_path / "cache")
+@pytest.mark.programs("sshd")
+@pytest.mark.timeout(900)  # restic 0.14 repeats each failed upload over SFTP for a minute
+@pytest.mark.parametrize("server", ["", "sftp:root@nas:"], ids=["folder", "sftp"])
+async def test_full_target_takes_backups_again_with_a_lower_keep(server, laptop, small_disk, tmp_path):
+    repository = Repository(server + new_repository(small_disk / "data"), CREDENTIALS, tmp_path / "cache")
     stored = [await back_up(repository, tmp_path, number * SECOND, 2 * MIB) for number in (1, 2, 3)]
     free_blocks = os.statvfs(small_disk).f_bfree
     store = partial(back_up, repository, tmp_path, 4 * SECOND, 2 * MIB)

@@ -63,6 +63,8 @@ class RoutedService:
     """Routers of version 0.4.0 and earlier ignore it."""
     maintenance: Maintenance | None = None
     """They ignore this too."""
+    ends_streams: bool = False
+    """Whether a task that leaves `servers` loses its endless streams. Routers up to version 0.5.0 ignore it."""
 
 
 @dataclass(frozen=True, slots=True)

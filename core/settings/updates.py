@@ -9,6 +9,7 @@ from core.settings.label_families import Family, boolean, duration, setting
 PREFIX = "pyswarm.update."
 SWITCH = f"{PREFIX}switch"
 DRAIN_TIMEOUT = f"{PREFIX}drain-timeout"
+END_STREAMS = f"{PREFIX}end-streams"
 MAX_SWITCHED = 20
 """Services with more replicas are updated in batches, because twice their tasks could overload the nodes."""
 _LONGEST_DRAIN = 3600 * SECOND
@@ -28,6 +29,9 @@ class Updates:
         "until its watch is over.", default="false")
     drain_timeout: int = setting(DRAIN_TIMEOUT, _drain_timeout, "duration",
         "Longest time for which a task's stop signal waits for its open requests.", default="0s")
+    end_streams: bool = setting(END_STREAMS, boolean, "",
+        "The routers end the WebSockets and event streams of a task that gets no more requests, so that their clients "
+        "reconnect.", default="false")
     # fmt: on
 
 

@@ -9,6 +9,7 @@ from core.model.router_messages import RouteCertificate, RoutedService, RouterSe
 from core.settings.canary import share_of
 from core.settings.passwords import closed_for_earlier_routers
 from core.settings.routes import is_router
+from core.settings.service import settings_of
 from manager.networks.change_log import Log
 from manager.queries.clients import has_switched, is_switching
 from manager.queries.releases import services_of
@@ -231,7 +232,10 @@ class RouterTable:
             name = service.spec.name
             share = share_of(service)
             maintenance = maintenance_of(view, service)
-            routed = RoutedService(service_id, name, routes, servers, share, passwords, fallback, maintenance)
+            ends_streams = settings_of(service.spec).updates.end_streams
+            routed = RoutedService(
+                service_id, name, routes, servers, share, passwords, fallback, maintenance, ends_streams
+            )
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)
             self._changed(version)

@@ -96,7 +96,7 @@ PURE_MODULES = {
     " stale_connections state withdrawals",
     "worker/network/dns": "container_settings rules zones",
     "worker/network/tunnel": "plan",
-    "worker/router": "certificates config container counters layout",
+    "worker/router": "certificates config container counters layout streams",
     "worker/session": "managers",
     "worker/usage": "consumers counters report sample saturation",
     "worker/volumes": "restic_output rsync_output rules snapshot_choice",

@@ -11,4 +11,5 @@ twice, through a Unix socket: only for the first request of a connection does HA
 502 (`config.py`). It counts some failures twice, which `counters.py` corrects.
 
 During a release, a route has a second backend with the version that lacks the clients, as a fallback for assets.
+`streams.py` finds the WebSockets and event streams that such tasks, and those that must stop, still have.
 """

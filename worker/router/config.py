@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from core.model.router_messages import RouterSettings
 from core.settings.proxy_protocol import DRAINED
 from core.settings.routes import CHALLENGE_PATH, H2C, HEALTH_PATH, HTTPS
+from worker.router import streams
 from worker.router.layout import PEERS, Layout, Server, networks_of
 
 CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"
@@ -340,6 +341,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
         _lines(map(_login_rule, layout.user_lists)),
         _NEW_LOGIN,
+        streams.RULES,
         _FORWARDING,
         f"defaults route-backends\n{defaults}",
         _NEW_CONNECTION,

@@ -1,7 +1,7 @@
 """Keeps HAProxy in one router task at the current state."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -87,6 +87,14 @@ class Instance:
             self.state = None
         self.processes = [process for process in self.processes if not process.is_closed]
         return increases
+
+    async def end_streams(self, task_ids: Collection[str]) -> None:
+        """End some of the tasks' endless streams, also in old workers."""
+        for process in self.processes:
+            try:
+                await process.end_streams(task_ids)
+            except OSError as error:
+                log.info("cannot end the streams of old tasks", error=str(error))
 
     async def _current(self) -> Process | None:
         """Return the newest worker. A stopping router has only its old worker, which still needs the changes."""

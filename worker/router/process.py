@@ -2,12 +2,13 @@
 
 import asyncio
 import re
-from collections.abc import Iterable, Iterator, Mapping
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from core.model.router_messages import RouteTraffic
 from core.words import shortened
-from worker.router import certificates, config, counters, folder
+from worker.router import certificates, config, counters, folder, streams
 from worker.router.counters import Row, TrafficKey
 from worker.router.layout import FALLBACK, PEERS, Layout, before_map_change, task_of
 
@@ -15,6 +16,10 @@ TIMEOUT = 30.0
 """Seconds for the responses to one call."""
 _PROMPT = b"\n> "
 _LONGEST_ERROR = 300
+_LISTING_PERIOD = 1.0
+"""The least seconds between two lists of all open requests, which can be long."""
+_REQUESTS_AT_ONCE = 200
+"""Limits how long the end of streams delays the next change, and how many clients reconnect together."""
 
 
 class CommandError(OSError):
@@ -44,6 +49,9 @@ class Process:
         """By the numbers of their backends."""
         self._activity: Mapping[str, tuple[str, ...]] = {}
         self._rows: dict[tuple[int, str], Row] = {}
+        self._unchecked: list[str] = []
+        """The ids of requests that `end_streams` has listed, but not looked at."""
+        self._next_listing = 0.0
 
     @classmethod
     async def connect(cls, task_folder: Path) -> "Process":
@@ -136,6 +144,21 @@ class Process:
                     increases.append(counters.increase(self._traffic_key(key), old, row))
         self._activity = activity
         return increases
+
+    async def end_streams(self, task_ids: Collection[str]) -> None:
+        """End some of the tasks' endless streams. Further calls end the others."""
+        if not any(task_id in task_ids for task_id in self.busy_tasks()):
+            return
+        if not self._unchecked and time.monotonic() >= self._next_listing:
+            self._unchecked = streams.requests_to(task_ids, await self.ask("show sess"))
+            self._next_listing = time.monotonic() + _LISTING_PERIOD
+        batch = self._unchecked[:_REQUESTS_AT_ONCE]
+        del self._unchecked[:_REQUESTS_AT_ONCE]
+        for request_id in batch:
+            # HAProxy reuses the id of a finished request, so each is checked just before its end.
+            key = streams.server_of_stream(await self.ask(f"show sess {request_id}"))
+            if key is not None and task_of(key[1]) in task_ids:
+                await self.ask(f"shutdown session {request_id}")
 
     def busy_tasks(self) -> Iterator[str]:
         return (task_of(name) for (_, name), row in self._rows.items() if row.in_flight)

@@ -10,6 +10,7 @@ from core.model.router_messages import RouteError, RouterAck, RouterState, Route
 from worker.router import counters, folder, master
 from worker.router.counters import TrafficKey
 from worker.router.instance import Instance
+from worker.router.streams import FormerServers
 from worker.task_errors import TaskError
 
 PERIOD = 1.0
@@ -33,6 +34,9 @@ class Proxy:
         self._peers: tuple[str, ...] = ()
         self._ack = RouterAck()
         self._refusing: Mapping[TrafficKey, tuple[str, ...]] = {}
+        self._former_servers = FormerServers()
+        self._ending: set[str] = set()
+        """The ids of the tasks whose streams are being ended."""
         self._waiting: list[asyncio.Future[RouterAck]] = []
         self._wake = asyncio.Event()
         self._updating = asyncio.Lock()
@@ -93,6 +97,7 @@ class Proxy:
                     before, self._ack = self._ack, self._new_ack(state)
                     if waiting or self._ack != before:
                         on_ack(self._ack)
+                    await self._end_streams(state)
                 for future in waiting:
                     if not future.done():
                         future.set_result(self._ack)
@@ -104,7 +109,8 @@ class Proxy:
     def _pause(self) -> float | None:
         if not self._instances:
             return None
-        is_awaited = self._ack.draining or any(instance.must_stop for instance in self._instances.values())
+        is_stopping = any(instance.must_stop for instance in self._instances.values())
+        is_awaited = self._ack.draining or self._ending or is_stopping
         return DRAINING_PERIOD if is_awaited else PERIOD
 
     def _instance(self, task_id: str) -> Instance:
@@ -141,11 +147,22 @@ class Proxy:
         reported, self._refusing = self._refusing, {key: tuple(sorted(ids)) for key, ids in tasks.items()}
         return RouterTraffic(tuple(counters.report(increases, self._refusing, reported)))
 
+    async def _end_streams(self, state: RouterState) -> None:
+        if self._failures:  # the clients could reconnect to the same tasks
+            return
+        self._ending = self._former_servers.update(state, self._busy_tasks())
+        for instance in list(self._instances.values()) if self._ending else ():
+            await instance.end_streams(self._ending)
+
+    def _busy_tasks(self) -> set[str]:
+        processes = (process for instance in self._instances.values() for process in instance.processes)
+        return {task_id for process in processes for task_id in process.busy_tasks()}
+
     def _new_ack(self, state: RouterState) -> RouterAck:
         instances = self._instances.values()
         errors = [RouteError("", message) for message in self._failures.values()]
         errors += (error for instance in instances for error in instance.errors)
-        busy = {task_id for instance in instances for process in instance.processes for task_id in process.busy_tasks()}
+        busy = self._busy_tasks()
         busy -= {server.task_id for service in state.services for server in service.servers}
         fallbacks = [service.fallback for service in state.services if service.fallback is not None]
         busy -= {server.task_id for fallback in fallbacks for server in fallback.servers}

@@ -88,6 +88,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
         ready.LABEL,
         updates.SWITCH,
         updates.DRAIN_TIMEOUT,
+        updates.END_STREAMS,
     ):
         if label in spec.task.container.labels:
             raise InvalidArgument(

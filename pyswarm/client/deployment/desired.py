@@ -87,7 +87,7 @@ def desired_stack(
             reporter.warn_once(warning)
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
     if options.is_safe:
-        services = with_safe_defaults(services, stack, options.has_watch)
+        services = with_safe_defaults(services, stack, options.has_watch, options.can_end_streams)
     for warning in () if options.is_safe else once_each(short_starts(stack)):
         reporter.warn_once(warning)
     deployed = {service["Spec"]["Name"] for service in existing}

@@ -31,6 +31,8 @@ class DeployOptions(NamedTuple):
     """Whether the cluster's releases store their project's origin and commit time. `with_cluster_settings` sets it."""
     has_watch: bool = False
     """Whether the cluster's releases can keep old tasks during their watch. `with_cluster_settings` sets it."""
+    can_end_streams: bool = False
+    """Whether the cluster knows the label that ends the streams of old tasks. `with_cluster_settings` sets it."""
     has_restarts: bool = False
     """Whether the cluster's releases can restart services. `with_cluster_settings` sets it."""
     has_plans: bool = False

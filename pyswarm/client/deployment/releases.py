@@ -47,6 +47,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         has_releases=level >= LEVEL_0_4,
         stores_origin=level >= LEVEL_0_5,
         has_restarts=level >= LEVEL_0_5,
+        can_end_streams=level >= LEVEL_0_6,
         has_watch=level >= LEVEL_0_5,
         has_plans=policy == SAFE and level >= LEVEL_0_6,
     )

@@ -29,10 +29,13 @@ _MAX_PORTS = 100
 _EXPOSED = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/tcp)?", re.IGNORECASE)
 
 
-def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack, has_watch: bool) -> list[api.ServiceSpec]:
+def with_safe_defaults(
+    services: Sequence[api.ServiceSpec], stack: Stack, has_watch: bool, can_end_streams: bool = False
+) -> list[api.ServiceSpec]:
     """Return copies of the specs with the defaults for all that the files leave out. Both have the same order.
 
-    `has_watch` is whether the cluster knows the labels of `core.settings.updates`.
+    `has_watch` is whether the cluster knows the labels of `core.settings.updates`; `END_STREAMS` also needs
+    `can_end_streams`.
     """
     specs = {service["Name"]: deepcopy(service) for service in services}
     lasting = [
@@ -43,6 +46,8 @@ def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack, has_wa
     _share_volumes_of_one_program(lasting)
     for spec, table in lasting:
         spec["Labels"].setdefault(ready.START_PERIOD, _START_PERIOD)
+        if can_end_streams and valid_routes(spec["Labels"]) and updates.DRAIN_TIMEOUT not in spec["Labels"]:
+            spec["Labels"].setdefault(updates.END_STREAMS, "true")
         if main_of(spec):
             continue  # a sidecar is updated with its main service
         # With another runtime, such as gVisor, the node may not see the task's sockets.

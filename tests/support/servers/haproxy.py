@@ -50,7 +50,10 @@ def certificate(*hosts: str, key: Any = None) -> RouteCertificate:
 
 @dataclass
 class Backend:
-    """An HTTP server that reports its name and the request. `/ws` echoes, and `/hold` waits for `release`."""
+    """An HTTP server that reports its name and the request. `/ws` echoes.
+
+    `/hold` waits for `release` before its response, and `/stream` in the middle of it.
+    """
 
     name: str
     port: int
@@ -67,6 +70,13 @@ class Backend:
             async for message in socket:
                 await socket.send_str(f"{self.name} {message.data}")
             return socket
+        if request.path == "/stream":
+            stream = web.StreamResponse(headers={"Content-Type": request.query["type"]})
+            await stream.prepare(request)
+            await stream.write(b"data: first\n\n")
+            await self.release.wait()
+            await stream.write(b"data: last\n\n")
+            return stream
         if request.path == "/hold":
             self.holding.set()
             await self.release.wait()

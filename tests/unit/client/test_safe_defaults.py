@@ -29,13 +29,13 @@ volumes: {media: {}, data: {}}
 """
 
 
-def specs_of(text: str, folder: Path, is_safe: bool = True) -> dict[str, api.ServiceSpec]:
+def specs_of(text: str, folder: Path, is_safe: bool = True, can_end_streams: bool = True) -> dict[str, api.ServiceSpec]:
     (folder / "compose.yaml").write_text(text)
     stack = load([str(folder / "compose.yaml")], {}, name="s")
     services = [service_body(stack, "s", key) for key in stack.services]
-    return {
-        item["Name"]: item for item in (with_safe_defaults(services, stack, has_watch=True) if is_safe else services)
-    }
+    if is_safe:
+        services = with_safe_defaults(services, stack, has_watch=True, can_end_streams=can_end_streams)
+    return {item["Name"]: item for item in services}
 
 
 def orders(spec: api.ServiceSpec) -> list[str | None]:
@@ -122,3 +122,15 @@ def test_volume_of_a_sidecar_keeps_its_main_service_stop_first(tmp_path: Path):
 def test_file_decides_whether_a_service_switches(tmp_path: Path, keys: str, switches: bool, drains: bool):
     labels = specs_of(f"services: {{a: {{image: a, {keys}}}}}", tmp_path)["s_a"]["Labels"]
     assert (updates.SWITCH in labels, updates.DRAIN_TIMEOUT in labels) == (switches, drains)
+
+
+@pytest.mark.parametrize(
+    ("labels", "ends"), [("", True), (f"{updates.DRAIN_TIMEOUT}=30s", False), (f"{updates.END_STREAMS}=false", False)]
+)
+def test_streams_end_unless_the_file_says_otherwise_and_this_restarts_no_task(tmp_path: Path, labels: str, ends: bool):
+    text = f"services: {{a: {{image: a, x-routes: [{{host: a.test, port: 80}}], deploy: {{labels: [{labels}]}}}}}}"
+    earlier = specs_of(text, tmp_path, can_end_streams=False)["s_a"]
+    spec = specs_of(text, tmp_path)["s_a"]
+    assert updates.FAMILY.read(spec["Labels"]).end_streams == ends
+    assert not updates.FAMILY.read(earlier["Labels"]).end_streams
+    assert not any(change.restarts_tasks for change in changes(earlier, spec, {}))

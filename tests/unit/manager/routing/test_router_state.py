@@ -26,6 +26,7 @@ from core.model import (
 from core.model.router_messages import RouterAck, RouterChange, RouterState, RouteServer
 from core.model.routes import Route
 from core.model.status import Trial
+from core.settings.updates import END_STREAMS
 from manager.dispatcher.feed import Feed
 from manager.networks import change_log
 from manager.routing import router_state
@@ -404,3 +405,11 @@ def test_maintenance_is_refused_while_a_router_would_ignore_it() -> None:
     world.put(replace(node, description=replace(node.description, level=6)))
     with pytest.raises(FailedPrecondition, match="would ignore the maintenance"):
         world.write(lambda tx: start_maintenance(tx, "shop", [], "ann", 1))
+
+
+def test_routers_learn_from_the_label_that_streams_end() -> None:
+    world = World(WEB, server_task(WEB, 1))
+    assert not world.state().services[0].ends_streams
+    spec = replace(WEB.spec, labels={**WEB.spec.labels, END_STREAMS: "true"})
+    world.put(updated(WEB, replace(WEB, spec=spec)))
+    assert world.state().services[0].ends_streams

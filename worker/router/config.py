@@ -187,7 +187,6 @@ frontend routes
 
 # Most requests take this fast path, and skip all further rules.
 _HOSTS = f"""\
-  http-request del-header x-real-ip
   http-request add-header X-Forwarded-Proto %[var(txn.scheme)]
   http-request set-var(txn.backend) req.fhdr(host),field(1,:),concat(:,txn.scheme,:),map_beg({MAP})
   http-request allow if {{ var(txn.backend) -m found }} !{{ path_beg {CHALLENGE_PATH}/ {HEALTH_PATH} }}
@@ -452,7 +451,7 @@ def _header_rules(settings: RouterSettings) -> Iterator[str]:
     forged = "  http-request del-header forwarded -m sub"
     host = "  http-request add-header X-Forwarded-Host %[req.fhdr(host)]"
     if not (networks := networks_of(settings.trusted_proxies)):
-        yield from (forged, host, "  option forwardfor")
+        yield from (forged, host, "  option forwardfor", "  http-request set-header X-Real-IP %[src]")
         return
     senders = ["src", *(f"req.hdr_ip(x-forwarded-for,-{hop})" for hop in range(1, _MAX_TRUSTED_HOPS + 1))]
     yield "  http-request set-var(req.client) src"
@@ -466,6 +465,7 @@ def _header_rules(settings: RouterSettings) -> Iterator[str]:
     yield f"{host} unless {{ req.fhdr(x-forwarded-host) -m found }}"
     yield "  http-request del-header x-forwarded-proto"
     yield "  http-request set-header X-Forwarded-For %[var(req.client)]"
+    yield "  http-request set-header X-Real-IP %[var(req.client)]"
 
 
 def _redirect_rules(settings: RouterSettings) -> Iterator[str]:

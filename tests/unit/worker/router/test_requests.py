@@ -145,6 +145,7 @@ async def test_clients_cannot_forge_forwarded_headers(node: RouterNode, haproxy:
         assert response.version == "2"
         assert forwarded(response.json["headers"]) == {
             "x-forwarded-for": "127.0.0.77",
+            "x-real-ip": "127.0.0.77",
             "x-forwarded-proto": "https",
             "x-forwarded-host": "a.test",
         }
@@ -161,6 +162,7 @@ async def test_trusted_proxies_name_the_client_and_the_scheme(node: RouterNode, 
 
     assert forwarded((await through("203.0.113.9, 192.0.2.1, 10.0.0.5")).json["headers"]) == {
         "x-forwarded-for": "192.0.2.1",
+        "x-real-ip": "192.0.2.1",
         "x-forwarded-proto": "https",
         "x-forwarded-host": "shop.test",
     }

@@ -3,6 +3,8 @@
 import socket
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 from typing import NamedTuple
 
 from core.linux import netlink
@@ -16,10 +18,14 @@ _INFO = 2
 _ESTABLISHED, _LISTEN = 1, 10
 _REQUEST = struct.Struct("=BBBxI48x")
 """`struct inet_diag_req_v2`: family, protocol, attributes and states."""
-_RESPONSE = struct.Struct("=xBxx2s46x4xII8x")
-"""`struct inet_diag_msg`: state, local port, and the lengths of both queues."""
+_RESPONSE = struct.Struct("=xBxx2s46x4xII4xI")
+"""`struct inet_diag_msg`: state, local port, the lengths of both queues, and the inode."""
 _TCP_INFO = struct.Struct("=44xI4xI64xQQ")
 """`struct tcp_info`: the milliseconds since data was last sent and received, and the bytes in both directions."""
+_INODE_COLUMN, _ACK_MODE_COLUMN = 9, 14
+"""In /proc/net/tcp. The lowest bit of the mode is the kernel's flag `pingpong`."""
+DELAYED_ACK = 0.05
+"""Seconds after which the kernel has sent a delayed ACK in a local network."""
 
 
 class Connection(NamedTuple):
@@ -33,6 +39,14 @@ class Connection(NamedTuple):
     has_received: bool
     has_queued_data: bool
     """Whether the server has not read all data yet, or the client has not acknowledged all data."""
+    is_interactive: bool = False
+    """Whether the server has sent data just after it received some, and no delayed ACK has followed for lack of a
+    response. It is read only with `has_equal_times`."""
+
+    @property
+    def has_equal_times(self) -> bool:
+        """Whether both sides have sent their last data in one tick of the kernel's clock, which takes up to 10 ms."""
+        return self.has_sent and self.has_received and self.since_sent == self.since_received
 
 
 def open_socket() -> socket.socket:
@@ -40,12 +54,15 @@ def open_socket() -> socket.socket:
     return netlink.open_socket(_SOCK_DIAG)
 
 
-def incoming_connections(sock: socket.socket) -> list[Connection]:
-    """Return the established connections to listening ports. Raises OSError."""
+def incoming_connections(sock: socket.socket, pid: int) -> list[Connection]:
+    """Return the established connections to listening ports. The process `pid` is in the socket's namespace.
+
+    Raises OSError.
+    """
     listening = set()
     connections = []
     for body in _dump(sock):
-        state, port_bytes, unread, unacknowledged = _RESPONSE.unpack_from(body)
+        state, port_bytes, unread, unacknowledged, inode = _RESPONSE.unpack_from(body)
         port = int.from_bytes(port_bytes, "big")
         info = dict(netlink.attributes(body[_RESPONSE.size :])).get(_INFO, b"")
         if state == _LISTEN:
@@ -60,8 +77,21 @@ def incoming_connections(sock: socket.socket) -> list[Connection]:
                 has_received=received_bytes > 0,
                 has_queued_data=unread + unacknowledged > 0,
             )
-            connections.append(connection)
-    return [connection for connection in connections if connection.port in listening]
+            connections.append((inode, connection))
+    incoming = [(inode, connection) for inode, connection in connections if connection.port in listening]
+    undecided = {inode for inode, connection in incoming if connection.has_equal_times}
+    interactive = undecided.intersection(_interactive_inodes(pid)) if undecided else set()
+    return [connection._replace(is_interactive=inode in interactive) for inode, connection in incoming]
+
+
+def _interactive_inodes(pid: int) -> Iterator[int]:
+    """Yield the sockets with the flag `pingpong`, which sock_diag does not report."""
+    lines = Path(f"/proc/{pid}/net/tcp").read_text().splitlines()
+    with suppress(FileNotFoundError):  # the kernel has no IPv6
+        lines += Path(f"/proc/{pid}/net/tcp6").read_text().splitlines()
+    for columns in map(str.split, lines):
+        if len(columns) > _ACK_MODE_COLUMN and int(columns[_ACK_MODE_COLUMN]) & 1:
+            yield int(columns[_INODE_COLUMN])
 
 
 def _dump(sock: socket.socket) -> Iterator[bytes]:

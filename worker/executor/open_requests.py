@@ -6,13 +6,12 @@ from collections.abc import Callable
 
 from core.errors import FailedPrecondition
 from core.linux import tcp_connections
-from core.linux.tcp_connections import Connection
+from core.linux.tcp_connections import DELAYED_ACK, Connection
 from core.logs import logger
 from worker.network.namespace import call_inside
 
 QUIET_TIME = 5.0
 """A response counts as complete after this many seconds without data."""
-_PERIOD = 0.05
 
 log = logger("worker.executor")
 
@@ -21,12 +20,22 @@ def has_open_request(connection: Connection, waited: float) -> bool:
     """Return whether a client may wait for data. `waited` is the time (s) since the task should stop."""
     if connection.has_queued_data:
         return True
-    has_client_sent_last = not connection.has_sent or connection.since_received < connection.since_sent
-    if connection.has_received and has_client_sent_last:
+    if connection.has_received and _has_client_sent_last(connection):
         return True
     # A pool that keeps sending requests would never be quiet, so the best time is between two of them.
     is_reused = connection.has_received and connection.since_received < waited
     return not is_reused and connection.since_sent < QUIET_TIME
+
+
+def _has_client_sent_last(connection: Connection) -> bool:
+    if connection.has_equal_times:
+        return not connection.is_interactive
+    return not connection.has_sent or connection.since_received < connection.since_sent
+
+
+def _may_hide_request(connection: Connection) -> bool:
+    """Return whether a request may have followed the last response at once. It shows only after its delayed ACK."""
+    return connection.has_equal_times and connection.since_received < DELAYED_ACK
 
 
 async def until_idle(pid: int, on_request: Callable[[], None]) -> None:
@@ -35,14 +44,17 @@ async def until_idle(pid: int, on_request: Callable[[], None]) -> None:
     Call `on_request` if a client has sent data in the last QUIET_TIME seconds.
     """
     begin = time.monotonic()
+    was_idle = False
     try:
         with await asyncio.to_thread(call_inside, pid, tcp_connections.open_socket) as sock:
             while True:
-                connections = await asyncio.to_thread(tcp_connections.incoming_connections, sock)
+                connections = await asyncio.to_thread(tcp_connections.incoming_connections, sock, pid)
                 if any(item.has_received and item.since_received < QUIET_TIME for item in connections):
                     on_request()
-                if not any(has_open_request(item, time.monotonic() - begin) for item in connections):
+                is_idle = not any(has_open_request(item, time.monotonic() - begin) for item in connections)
+                if is_idle and (was_idle or not any(map(_may_hide_request, connections))):
                     return
-                await asyncio.sleep(_PERIOD)
+                was_idle = is_idle
+                await asyncio.sleep(DELAYED_ACK)
     except (OSError, FailedPrecondition) as error:
         log.info("cannot read the connections of a task; it stops without waiting for them", error=str(error))

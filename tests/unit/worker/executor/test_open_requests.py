@@ -1,5 +1,6 @@
 """Which connections hold up a task's stop signal. The connections are real ones on the loopback interface."""
 
+import os
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -7,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from core.linux import tcp_connections
-from core.linux.tcp_connections import Connection
+from core.linux.tcp_connections import DELAYED_ACK, Connection
 from tests.support.waiting import wait_for
 from worker.executor.open_requests import QUIET_TIME, has_open_request
 
@@ -20,13 +21,14 @@ class Pair:
     server: socket.socket
 
     def read(self) -> Connection:
-        """Return the server's side, once it has no data in its queues and a clock tick has passed."""
+        """Return the server's side, once it has no data in its queues and has sent its delayed ACK."""
 
         def settled() -> list[Connection]:
             with tcp_connections.open_socket() as sock:
-                found = tcp_connections.incoming_connections(sock)
+                found = tcp_connections.incoming_connections(sock, os.getpid())
             own = [item for item in found if item.port == self.server.getsockname()[1]]
-            return [item for item in own if not item.has_queued_data and min(item.since_sent, item.since_received)]
+            quiet = [item for item in own if min(item.since_sent, item.since_received) > 2 * DELAYED_ACK]
+            return [item for item in quiet if not item.has_queued_data]
 
         (connection,) = wait_for("the connection is quiet", settled)
         return connection
@@ -63,6 +65,19 @@ def test_request_is_open_until_its_response_also_on_a_kept_connection(pair: Pair
         assert pair.is_open_later()
         pair.respond()
         assert not pair.is_open_later()
+
+
+@pytest.mark.parametrize("exchanges", [1, 2, 30])
+def test_request_at_once_after_a_response_is_open_and_one_with_a_response_at_once_is_not(pair: Pair, exchanges: int):
+    for is_open in (False, True) * 3:
+        for _ in range(exchanges):
+            pair.request()
+            pair.respond()
+        if is_open:
+            pair.request()
+        assert pair.is_open_later() == is_open
+        if is_open:
+            pair.respond()
 
 
 def test_first_request_is_open_although_it_has_come_in_the_same_clock_tick_as_its_connection():

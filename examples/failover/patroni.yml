@@ -16,7 +16,7 @@ etcd3:
   key: *pem
 
 bootstrap: # read only at the first start; later, change the part `dcs` with `patronictl edit-config`
-  initdb: [data-checksums]
+  initdb: [data-checksums, {locale: en_US.UTF-8}] # sorts text like the image `postgres`
   post_bootstrap: db-set-password
   dcs:
     ttl: 20 # seconds until a silent primary is replaced; at least loop_wait + 2 * retry_timeout
@@ -25,6 +25,7 @@ bootstrap: # read only at the first start; later, change the part `dcs` with `pa
     synchronous_mode: true
     synchronous_mode_strict: true # without a replica, commits wait
     failsafe_mode: true # without etcd, the primary continues while it reaches all members
+    member_slots_ttl: 365d # by default, the WAL for a missing member is kept for only 30 minutes
     postgresql:
       use_pg_rewind: true
       # Patroni never repeats a failed rewind. So copy the primary, which has all acknowledged commits.

@@ -39,6 +39,15 @@ def test_pg_dump_shows_the_table_of_the_migration(site: Site) -> None:
     assert "CREATE TABLE public.uploads" in site.shell("pyswarm stack run db pg_dump")
 
 
+def test_text_sorts_as_in_the_public_image(site: Site) -> None:
+    query = "SELECT name FROM unnest(ARRAY['Zoe', 'Émile', 'Bob', 'anna']) AS name ORDER BY name"
+    assert site.members.query(query) == ["anna", "Bob", "Émile", "Zoe"]
+
+
+def test_patroni_keeps_the_slot_of_a_missing_member(hosts: Cluster, site: Site) -> None:
+    assert "member_slots_ttl: 365d" in in_member(hosts, site, "patronictl", "show-config")
+
+
 @pytest.mark.parametrize("address", ["db-postgres-1:8008/liveness", "db-etcd-1:2379/version", "db-etcd-1:2380/version"])
 def test_apis_need_the_certificate(hosts: Cluster, site: Site, address: str) -> None:
     curl = ("curl", "--http1.1", "-so", "/dev/null", "-w", "%{http_code}", "--cacert", _PEM, f"https://{address}")

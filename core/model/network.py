@@ -169,6 +169,8 @@ class NetworkService:
     """Names that resolve only for the tasks of `stack`. Nodes of earlier versions do not resolve them at all."""
     old_clients: tuple[str, ...] = ()
     """The ids of tasks whose connections go to the peers with `serves_old_clients`, while there are such peers."""
+    resolves_to_self: bool = False
+    """Whether the service's own tasks find their own addresses under its names, so that they can listen on them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from core.settings.labels import STACK
 from core.settings.one_offs import OF_STACK
 from core.settings.routes import is_router
 from core.settings.task_template import hostname_of
+from core.settings.service import settings_of
 from core.settings.teams import stack_of
 from manager.queries.encryption import can_encrypt
 
@@ -73,6 +74,7 @@ def entries_of(
             virtual_ips.get(network_id, ()),
             "" if network_id in ingress else labels.get(STACK) or labels.get(OF_STACK, ""),
             old_clients=() if network_id in ingress else old_clients,
+            resolves_to_self=network_id not in ingress and _resolves_to_self(service),
         )
         for network_id in (virtual_ips.keys() | aliases.keys() if is_dnsrr else virtual_ips)
     }
@@ -80,6 +82,13 @@ def entries_of(
         name, *private = entries[key].names
         entries[key] = replace(entries[key], names=(name,), private_names=tuple(private), stack=stack_of(name))
     return entries
+
+
+def _resolves_to_self(service: Service) -> bool:
+    """Return whether the service has one replica and the policy `safe`. More replicas may use the name to meet."""
+    spec = service.spec
+    has_safe_defaults = settings_of(spec).ready.start_period > 0
+    return has_safe_defaults and spec.mode.has_replicas and spec.replicas == 1
 
 
 def peers_of(

@@ -84,7 +84,8 @@ def _search_order(own: Iterable[KnownNetwork], task_id: str) -> Iterator[str]:
     named.sort(key=lambda network: (network.settings.internal, network.settings.name))
     for network in named:
         peer = network.peers[task_id]
-        if not peer.serving:
+        service = network.services.get(peer.service_id)
+        if not peer.serving or (service is not None and service.resolves_to_self):
             yield f"{network.id}/task/{task_id}"
         if stack := _stack(network, peer):
             yield f"{network.id}/stack/{stack}"
@@ -123,9 +124,8 @@ def _records_by_stack(network: KnownNetwork) -> dict[str, _Records]:
     reserved = {service.service_id: _keys(network, _names(service)) for service in network.services.values()}
     for service in network.services.values():
         keys = reserved[service.service_id]
-        serving = [address for peer in network.backends(service.service_id) for address in peer.addresses]
-        add(service.stack, keys, service.virtual_ips or serving)
-        add(service.stack, (f"tasks.{key}" for key in keys), serving)
+        add(service.stack, keys, _addresses_of(network, service))
+        add(service.stack, (f"tasks.{key}" for key in keys), _serving_addresses(network, service))
     for peer in network.peers.values():
         # A hostname that equals the service's name must not lead clients to a task that is not healthy.
         taken = reserved.get(peer.service_id, ())
@@ -134,11 +134,23 @@ def _records_by_stack(network: KnownNetwork) -> dict[str, _Records]:
 
 
 def _own_records(network: KnownNetwork, peer: NetworkPeer, of_stack: _Records) -> _Records:
-    """Map the names of the task's service that have no address to the task itself, for its health check."""
+    """Return the names of the task's service that lead to the task itself.
+
+    Those without an address do, for its health check. With `resolves_to_self`, so do those that no other service has.
+    """
     service = network.services.get(peer.service_id)
-    if service is None or peer.serving:
+    if service is None or (peer.serving and not service.resolves_to_self):
         return {}
-    return {key: peer.addresses for key in _keys(network, _names(service)) if not of_stack[key]}
+    replaced = set(_addresses_of(network, service)) if service.resolves_to_self else set()
+    return {key: peer.addresses for key in _keys(network, _names(service)) if replaced.issuperset(of_stack[key])}
+
+
+def _addresses_of(network: KnownNetwork, service: NetworkService) -> Sequence[str]:
+    return service.virtual_ips or _serving_addresses(network, service)
+
+
+def _serving_addresses(network: KnownNetwork, service: NetworkService) -> list[str]:
+    return [address for peer in network.backends(service.service_id) for address in peer.addresses]
 
 
 def _pointers(network: KnownNetwork) -> _Records:

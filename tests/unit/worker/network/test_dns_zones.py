@@ -82,6 +82,17 @@ def test_only_a_starting_task_itself_finds_its_address_under_the_name_of_its_ser
     assert lookup(networks, "10.0.1.3", "db") == ("10.0.1.5",)
 
 
+def test_single_replica_finds_itself_under_the_names_that_only_its_service_has() -> None:
+    db = NetworkService("db", ("db", "shared"), ("10.0.1.2",), resolves_to_self=True)
+    web = NetworkService("web", ("web", "shared"), ("10.0.1.9",))
+    peers = (peer("old", "10.0.1.3"), peer("new", "10.0.1.4", serving=False), peer("b", "10.0.1.5", service="web"))
+    networks = known(network(1, *peers, services=(db, web)))
+    for own in ("10.0.1.3", "10.0.1.4"):
+        assert lookup(networks, own, "db") == (own,)
+        assert lookup(networks, own, "shared") == ("10.0.1.2", "10.0.1.9")
+    assert [lookup(networks, "10.0.1.5", name) for name in ("db", "web")] == [("10.0.1.2",), ("10.0.1.9",)]
+
+
 def test_each_address_of_a_container_has_a_reverse_name() -> None:
     both = replace(peer("a", ""), addresses=("10.0.1.3", "fd00::3"), names=("db.1.a", "host"))
     for name in ("3.1.0.10.in-addr.arpa", f"3.{'0.' * 29}d.f.ip6.arpa"):

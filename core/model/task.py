@@ -96,6 +96,8 @@ class Task:
     peers: Peers | None = None
     log_limit: int = 0
     """The cluster's limit for the task's log, in bytes; 0 for none."""
+    is_safe: bool = False
+    """Whether its service had the release policy `safe` when the task was allocated."""
     is_leaving: bool = False
     """Whether the task only runs on until another task of its slot does. See `manager.orchestrator.moves`."""
     is_bypassed: bool = False

@@ -5,7 +5,7 @@ repeated call does nothing if the task is already prepared, started or removed. 
 (retry the call) or TaskError (the task has failed).
 """
 
-from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+from collections.abc import Awaitable, AsyncGenerator, Callable, Collection, Sequence
 from typing import Protocol
 
 from core.model import LogLine, LogOptions, NodeDescription, Readiness, Task
@@ -129,8 +129,8 @@ class ProjectMounts(Protocol):
         """Return the task with the mounts that its container gets. `mounts_subpaths` is whether the engine can."""
         ...
 
-    async def before_start(self, task: Task, root: tuple[int, int], user: str) -> None:
-        """Fill the task's new volumes. `user` is the container's user, from the spec or the image."""
+    async def before_start(self, task: Task, root: tuple[int, int], find_user: Callable[[], Awaitable[int]]) -> None:
+        """Fill the task's new volumes. `find_user` returns the id of the container's user, which can be slow."""
         ...
 
     async def release(self, task: Task) -> None:

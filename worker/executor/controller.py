@@ -6,6 +6,7 @@ import time
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Sequence
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +44,7 @@ from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.templates import Templates
+from worker.executor.user_ids import user_id_of
 from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy
@@ -425,8 +427,8 @@ class ContainerController:
             if self._other_writers is not None:
                 await self._other_writers.check(await self._templates.task())
             if (project := self._project()) and (container := await self._find()):
-                user = await self._containers.user(container)
-                await project.before_start(self._task, await self._containers.root(), user)
+                find_user = partial(user_id_of, self._containers, container)
+                await project.before_start(self._task, await self._containers.root(), find_user)
             await self._run_change(self._start)
         finally:
             if self._change is None or self._change.done():

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from core.docker.project_files import ROOT, USUAL_USER
+from core.docker.project_files import ROOT
 from core.files import make_private_folder, move_file, sync_folder
 from worker.project_files.syscalls import sync_filesystem
 
@@ -52,11 +52,11 @@ class Folders:
             sync_folder(own.parent)
         return True
 
-    def give_to_user(self, task_id: str, number: int, user: str, root: tuple[int, int]) -> None:
-        """Let the container's user write to the task's copy of a file. `user` is like `1000:1000`, or a name."""
-        path, name = self.source(task_id, number), user.partition(":")[0]
-        if path.stat().st_uid == root[0] and name not in ("", "root"):
-            os.chown(path, root[0] + (int(name) if name.isdecimal() else USUAL_USER), -1)
+    def give_to_user(self, task_id: str, number: int, user_id: int, root: tuple[int, int]) -> None:
+        """Let the container's user write to the task's copy of a file."""
+        path = self.source(task_id, number)
+        if path.stat().st_uid == root[0] and user_id:
+            os.chown(path, root[0] + user_id, -1)
 
     def release(self, task_id: str) -> None:
         """Delete the task's copies, and the archives that no task uses."""

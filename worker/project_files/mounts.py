@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import replace
@@ -18,6 +18,7 @@ from core.logs import logger
 from core.model import Mount, MountType, Task
 from core.settings.labels import SUBPATH_VOLUMES
 from worker.images.store import BlobStore
+from worker.project_files import empty_folders
 from worker.project_files.archive import unpack
 from worker.project_files.folders import Folders
 from worker.project_files.subpaths import Subpaths
@@ -32,6 +33,7 @@ Root = tuple[int, int]
 """The user id and group id that root in a container has on the host."""
 Fetch = Callable[[str], AbstractAsyncContextManager[BlobStore]]
 """Keeps the blobs of the image with this reference on the node during a block. Raises PyswarmError."""
+FindUser = Callable[[], Awaitable[int]]
 
 _MAX_MANIFEST = 1 << 20
 
@@ -68,7 +70,7 @@ class ProjectFiles:
                         labels[SUBPATH_VOLUMES] += f"{mount.source},"
         return replace(task, spec=replace(task.spec, container=replace(container, mounts=tuple(mounts), labels=labels)))
 
-    async def before_start(self, task: Task, root: Root, user: str) -> None:
+    async def before_start(self, task: Task, root: Root, find_user: FindUser) -> None:
         # Volumes are filled only now, so that a task that never starts does not fix their content.
         for number, mount in _project_mounts(task):
             with _task_errors(mount):
@@ -77,8 +79,10 @@ class ProjectFiles:
                     data = await self._storage.fill_once(mount.source, mount.volume.labels, write)
                     if mount.volume.subpath:
                         await self._run(self._subpaths.provide, task.id, number, data, mount.volume.subpath, root)
+                    if task.is_safe and not mount.read_only:
+                        await self._give_access(data, mount.volume.subpath, root, find_user)
                 elif mount.type is MountType.BIND and not mount.read_only:
-                    await self._run(self._folders.give_to_user, task.id, number, user, root)
+                    await self._run(self._folders.give_to_user, task.id, number, await find_user(), root)
 
     async def release(self, task: Task) -> None:
         # Of a container that the node has found without its task, only the task's id is known.
@@ -97,6 +101,10 @@ class ProjectFiles:
             async with self._layer(mount) as layer:
                 await self._run(provide, partial(unpack, layer, root=root))
         return await self._run(self._folders.source, task.id, number)
+
+    async def _give_access(self, data: Path, subpath: str, root: Root, find_user: FindUser) -> None:
+        if await self._run(empty_folders.may_need_access, data, subpath, root):
+            await self._run(empty_folders.give_access, data, subpath, root, await find_user())
 
     async def _write(self, mount: Mount, root: Root, folder: Path) -> Path:
         async with self._layer(mount) as layer:

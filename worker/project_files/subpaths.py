@@ -34,7 +34,7 @@ class Subpaths:
     def provide(self, task_id: str, number: int, data: Path, subpath: str, root: tuple[int, int]) -> None:
         """Create `subpath` in the volume's folder `data` unless it exists, and mount it if the source is reserved."""
         place = self.source(task_id, number)
-        with _opened(data, subpath, root) as descriptor:
+        with opened(data, subpath, root) as descriptor:
             if place.exists():
                 unbind(place)
                 if place.is_dir() and not stat.S_ISDIR(os.fstat(descriptor).st_mode):
@@ -57,7 +57,7 @@ class Subpaths:
 
 
 @contextmanager
-def _opened(data: Path, subpath: str, root: tuple[int, int]) -> Iterator[int]:
+def opened(data: Path, subpath: str, root: tuple[int, int]) -> Iterator[int]:
     """Yield a descriptor of the file or folder. Missing folders are created for `root`, as the engine does it."""
     descriptor = os.open(data, os.O_PATH | os.O_CLOEXEC)
     try:

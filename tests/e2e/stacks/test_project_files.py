@@ -68,3 +68,9 @@ def test_written_folder_is_filled_once_and_shared(cluster, project):
     project.deploy()
     assert project.shell("db", "ls /data; cat /data/sub/more /acme.json") == "sub\nwritten\nkey\n"
     assert (project.folder / "data/sub/more").read_text() == "more"
+
+
+def test_user_can_write_to_a_new_folder(project):
+    project.service("app", "./state:/state", user="472")
+    project.run("deploy", "--release-policy=safe")
+    assert project.shell("app", "touch /state/file; stat -c '%u %a' /state") == "472 755\n"

@@ -11,6 +11,7 @@ from core.settings.volumes import FROM_IMAGE
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.contract.cases import case, container_of
 from tests.support.servers.engine_node import SLEEP, Node, make_task
+from worker.executor.user_ids import user_id_of
 
 
 def images() -> list[tuple[str, bytes]]:
@@ -24,6 +25,7 @@ def _root(version: int) -> bytes:
         f"www/js/app.{version}.js": "script",
         "declared/index.html": f"v{version}",
         "data/seed": "unchanged",
+        "etc/passwd": "root:x:0:0::/root:/bin/sh\napp:x:472:0::/:/bin/sh\n",
     }
     root = io.BytesIO(built_from_busybox())
     with tarfile.open(fileobj=root, mode="a") as archive:
@@ -104,3 +106,11 @@ async def task_fails_if_its_files_cannot_be_added(node: Node) -> None:
     status = await node.run(site(2, "blocked", "add"))
     assert status.state is TaskState.FAILED
     assert status.err.startswith("cannot add the image's files to volume blocked-www: js/app.2.js: ")
+
+
+@case
+async def name_of_a_user_is_looked_up_in_the_image(node: Node) -> None:
+    task = make_task(*SLEEP, image="example.test/site:1", user="app")
+    await node.run(task)
+    containers = node.backend.containers
+    assert await user_id_of(containers, await containers.find(task.id)) == 472

@@ -10,6 +10,7 @@ import pytest
 from core.docker.project_files import ROOT
 from tests.support.file_operations import Died, counted
 from worker.project_files import folders as module
+from worker.project_files.empty_folders import give_access
 from worker.project_files.folders import Folders
 from worker.project_files.subpaths import Subpaths
 from worker.task_errors import TaskError
@@ -81,3 +82,29 @@ def test_missing_part_of_a_volume_is_created_but_no_link_is_followed(tmp_path):
         with pytest.raises(TaskError, match=r"symbolic link|outside the volume"):
             subpaths.provide("a", 0, data, path, ME)
     assert not (tmp_path / "outside").exists()
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("subpath", ["", "part"])
+@pytest.mark.parametrize(
+    ("before", "files", "user", "after"),
+    [
+        ((0, 0o755), [], 472, (472, 0o755)),
+        ((0, 0o755), [".gitkeep"], 472, (472, 0o755)),
+        ((1000, 0o755), [], 472, (1000, 0o777)),
+        ((1000, 0o755), [], 1000, (1000, 0o755)),
+        ((1000, 0o755), [], 0, (1000, 0o755)),
+        ((999, 0o700), [], 472, (999, 0o700)),
+        ((0, 0o755), ["rows"], 472, (0, 0o755)),
+    ],
+)
+def test_user_gets_access_only_to_an_unused_folder(tmp_path, subpath, before, files, user, after):
+    root = 100_000
+    folder = tmp_path / "data" / subpath
+    folder.mkdir(parents=True)
+    for name in files:
+        (folder / name).touch()
+    os.chown(folder, root + before[0], root)
+    folder.chmod(before[1])
+    give_access(tmp_path / "data", subpath, (root, root), user)
+    assert (folder.stat().st_uid - root, folder.stat().st_mode & 0o777) == after

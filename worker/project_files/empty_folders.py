@@ -1,0 +1,42 @@
+"""Lets a task's user write to a project's folder that has no data yet. All functions block, and raise OSError."""
+
+import os
+import stat
+from pathlib import Path
+
+from core.settings.paths import PLACEHOLDERS
+from worker.project_files.subpaths import opened
+
+
+def may_need_access(data: Path, subpath: str, root: tuple[int, int]) -> bool:
+    """Return whether `give_access` would change this part of the volume's folder `data` for some user."""
+    with opened(data, subpath, root) as descriptor:
+        return _is_unused(_path_of(descriptor))
+
+
+def give_access(data: Path, subpath: str, root: tuple[int, int], user_id: int) -> None:
+    """Give an unused folder of root to the user. Another owner may be a second service, so then all may write."""
+    owner = root[0] + user_id
+    with opened(data, subpath, root) as descriptor:
+        folder = _path_of(descriptor)
+        status = folder.stat()
+        if owner in (root[0], status.st_uid) or not _is_unused(folder):
+            return
+        if status.st_uid == root[0]:
+            os.chown(folder, owner, -1)
+        else:
+            folder.chmod(stat.S_IMODE(status.st_mode) | stat.S_IRWXG | stat.S_IRWXO)
+
+
+def _is_unused(path: Path) -> bool:
+    """Return whether it is an empty folder that others may only read. Someone has chosen any other mode."""
+    mode = path.stat().st_mode
+    if not stat.S_ISDIR(mode) or mode & stat.S_IRWXO != stat.S_IROTH | stat.S_IXOTH:
+        return False
+    with os.scandir(path) as entries:
+        return all(entry.name in PLACEHOLDERS for entry in entries)
+
+
+def _path_of(descriptor: int) -> Path:
+    """Return a path that no container can redirect with a link."""
+    return Path(f"/proc/self/fd/{descriptor}")

@@ -27,6 +27,7 @@ from pyswarm.client.deployment.mount_hints import uncopied_paths
 from pyswarm.client.deployment.node_paths import label_paths
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
+from pyswarm.client.deployment.private_secrets import make_secrets_private
 from pyswarm.client.deployment.project_paths import convert_project_paths
 from pyswarm.client.deployment.refusals import check_policy, refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
@@ -88,6 +89,7 @@ def desired_stack(
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
     if options.is_safe:
         services = with_safe_defaults(services, stack, options.has_watch, options.can_end_streams)
+        make_secrets_private(services, stack)
     for warning in () if options.is_safe else once_each(short_starts(stack)):
         reporter.warn_once(warning)
     deployed = {service["Spec"]["Name"] for service in existing}

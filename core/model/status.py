@@ -250,6 +250,10 @@ class ContainerStatus:
     hidden_files: tuple[HiddenFiles, ...] = ()
     had_clients: bool = False
     """Whether clients still sent data on open connections when the task had to stop."""
+    stop_signal: str = ""
+    """The signal that the spec or the image's `STOPSIGNAL` names; empty if neither does."""
+    has_own_init: bool = False
+    """Whether the entrypoint is an init program. Some of them refuse to run below another one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,10 +1,14 @@
 """Decides whether a container was killed after its grace period, and words the advice."""
 
+from collections.abc import Sequence
+
 from core.model import ContainerSpec, Task
 from core.settings.defaults import grace_period
 from core.units import format_duration
 
 _SIGKILL_EXIT = 137
+INIT_PROGRAMS = frozenset({"init", "s6-svscan", "tini", "dumb-init"})
+"""The file names of init programs that images bring. s6-overlay has /init."""
 
 
 def killed_after(spec: ContainerSpec, exit_code: int, stop_time: int) -> int:
@@ -18,12 +22,19 @@ def killed_after(spec: ContainerSpec, exit_code: int, stop_time: int) -> int:
     return 0
 
 
-def advice(spec: ContainerSpec) -> str:
-    return f"handle {spec.stop_signal or 'SIGTERM'}, or raise `stop_grace_period`"
+def is_init(entrypoint: Sequence[str]) -> bool:
+    return bool(entrypoint) and entrypoint[0].rpartition("/")[2] in INIT_PROGRAMS
+
+
+def advice(task: Task, spec: ContainerSpec) -> str:
+    """Return what keeps a task with `spec` from being killed like `task`."""
+    container = task.status.container
+    of_image = container.stop_signal if container and not task.spec.container.stop_signal else ""
+    return f"handle {spec.stop_signal or of_image or 'SIGTERM'}, or raise `stop_grace_period`"
 
 
 def report(task: Task) -> str:
     """Return one line about the task's kill; empty if it was not killed."""
     if not task.status.killed_after:
         return ""
-    return f"killed after {format_duration(task.status.killed_after)}: {advice(task.spec.container)}"
+    return f"killed after {format_duration(task.status.killed_after)}: {advice(task, task.spec.container)}"

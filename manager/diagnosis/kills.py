@@ -72,6 +72,7 @@ def _remedy(task: Task, present: ContainerSpec) -> str:
     own = task.spec.container
     if grace_period(present) > grace_period(own) or (present.init and not own.init):
         return "it had the earlier settings; the new `stop_grace_period` or `init` applies from the next stop on"
-    if present.init:
-        return kills.advice(present)
-    return f"{kills.advice(present)}. {_AS_PID_1}"
+    container = task.status.container
+    if present.init or (container is not None and container.has_own_init):
+        return kills.advice(task, present)
+    return f"{kills.advice(task, present)}. {_AS_PID_1}"

@@ -89,6 +89,8 @@ def _checked(status: TaskStatus) -> TaskStatus:
     if status.container is not None and status.container.hidden_files:
         hidden = tuple(map(_shortened, status.container.hidden_files[:_MAX_VOLUMES]))
         status = replace(status, container=replace(status.container, hidden_files=hidden))
+    if status.container is not None and _bytes(status.container.stop_signal) > _MAX_NAME:
+        status = replace(status, container=replace(status.container, stop_signal=""))
     if (readiness := status.readiness) is not None:
         if len(readiness.open_ports) > MAX_OPEN_PORTS:
             raise InvalidArgument("a status has too many open ports")

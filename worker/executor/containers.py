@@ -114,6 +114,9 @@ class Running(NamedTuple):
     """Whether the spec or the image has one."""
     image_volumes: Collection[str] = ()
     """The paths of the image's `VOLUME` instructions."""
+    stop_signal: str = ""
+    entrypoint: Sequence[str] = ()
+    """Both are from the spec or the image, and empty if neither has one."""
 
 
 class LogEntry(NamedTuple):

@@ -471,6 +471,9 @@ class ContainerController:
         self._started.set()
         volumes = tuple(sorted(running.image_volumes))
         status = ContainerStatus(container.id, running.pid, address=running.address, image_volumes=volumes)
+        status = dataclasses.replace(
+            status, stop_signal=running.stop_signal, has_own_init=kills.is_init(running.entrypoint)
+        )
         self._observed = Observed(status, running.ports)
         self._has_health_check = running.has_health_check
 

@@ -1,5 +1,7 @@
 """A task that was killed after its grace period is reported, and fails no deployment."""
 
+from dataclasses import replace
+
 import pytest
 
 from manager.diagnosis.kills import RECENT
@@ -41,6 +43,18 @@ async def test_advice_follows_the_settings_of_the_killed_task_and_of_the_next_on
     assert "killed after 30s" in warning
     assert "handle SIGQUIT" in warning
     assert "PID 1" not in warning
+
+
+async def test_advice_respects_the_signal_and_the_init_program_of_the_image(deploy, cluster: MemoryCluster):
+    cluster.agents.container = replace(cluster.agents.container, stop_signal="SIGQUIT", has_own_init=True)
+    warning = (await deploy(2)).stderr
+    assert "handle SIGQUIT" in warning
+    assert "init: true" not in warning
+
+
+async def test_tasks_tell_their_node_the_policy(deploy, pyswarm: PyswarmCli, cluster: MemoryCluster):
+    await pyswarm("service", "create", "--name=plain", "--no-resolve-image", "jobs:1")
+    assert {task.service_name: task.is_safe for task in cluster.store.tasks()} == {"shop_jobs": True, "plain": False}
 
 
 async def test_warning_ends_when_a_later_task_stops_in_time(deploy, cluster: MemoryCluster):

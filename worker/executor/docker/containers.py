@@ -117,7 +117,11 @@ class DockerContainers(ContainerTable):
             (found["IPAddress"] for found in (settings["Networks"] or {}).values() if found["IPAddress"]), ""
         )
         has_check, volumes = bool(details["State"].get("Health")), details.get("Config", {}).get("Volumes") or ()
-        return Running(pid, address, published_ports(task, settings["Ports"]), has_check, volumes)
+        config = details.get("Config", {})
+        stop_signal = config.get("StopSignal") or ""
+        entrypoint = config.get("Entrypoint") or ()
+        ports = published_ports(task, settings["Ports"])
+        return Running(pid, address, ports, has_check, volumes, stop_signal, entrypoint)
 
     async def stop(self, container: Container) -> None:
         try:

@@ -189,7 +189,10 @@ class NativeContainers:
             elif own.is_running:  # an earlier daemon may have been killed just before this step
                 await self._lifecycle.release(own)
         volumes = own.record.image_config.get("Volumes") or ()
-        return Running(own.state.pid, own.state.address, own.state.ports, own.check is not None, volumes)
+        stop_signal = task.spec.container.stop_signal or own.record.image_config.get("StopSignal") or ""
+        entrypoint = task.spec.container.command or own.record.image_config.get("Entrypoint") or ()
+        state = own.state
+        return Running(state.pid, state.address, state.ports, own.check is not None, volumes, stop_signal, entrypoint)
 
     async def stop(self, container: Container) -> None:
         own = _own(container)

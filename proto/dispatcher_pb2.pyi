@@ -825,9 +825,11 @@ class RoutedService(_message.Message):
     PASSWORDS_FIELD_NUMBER: _builtins.int
     FALLBACK_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
+    ENDS_STREAMS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     canary_share: _builtins.int
+    ends_streams: _builtins.bool
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
     @_builtins.property
@@ -849,10 +851,11 @@ class RoutedService(_message.Message):
         passwords: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         fallback: Global___Fallback | None = ...,
         maintenance: _model_pb2.Maintenance | None = ...,
+        ends_streams: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fallback", b"fallback", "maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "ends_streams", b"ends_streams", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

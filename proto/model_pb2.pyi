@@ -2736,12 +2736,16 @@ class ContainerStatus(_message.Message):
     KILLED_AFTER_FIELD_NUMBER: _builtins.int
     HIDDEN_FILES_FIELD_NUMBER: _builtins.int
     HAD_CLIENTS_FIELD_NUMBER: _builtins.int
+    STOP_SIGNAL_FIELD_NUMBER: _builtins.int
+    HAS_OWN_INIT_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
     address: _builtins.str
     killed_after: _builtins.int
     had_clients: _builtins.bool
+    stop_signal: _builtins.str
+    has_own_init: _builtins.bool
     @_builtins.property
     def image_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2757,10 +2761,12 @@ class ContainerStatus(_message.Message):
         killed_after: _builtins.int = ...,
         hidden_files: _abc.Iterable[Global___HiddenFiles] | None = ...,
         had_clients: _builtins.bool = ...,
+        stop_signal: _builtins.str = ...,
+        has_own_init: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "has_own_init", b"has_own_init", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid", "stop_signal", b"stop_signal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2968,6 +2974,7 @@ class Task(_message.Message):
     MAIN_FIELD_NUMBER: _builtins.int
     PEERS_FIELD_NUMBER: _builtins.int
     LOG_LIMIT_FIELD_NUMBER: _builtins.int
+    IS_SAFE_FIELD_NUMBER: _builtins.int
     IS_LEAVING_FIELD_NUMBER: _builtins.int
     IS_BYPASSED_FIELD_NUMBER: _builtins.int
     IS_EXCUSED_FIELD_NUMBER: _builtins.int
@@ -2984,6 +2991,7 @@ class Task(_message.Message):
     is_on_trial: _builtins.bool
     scheduled_at: _builtins.int
     log_limit: _builtins.int
+    is_safe: _builtins.bool
     is_leaving: _builtins.bool
     is_bypassed: _builtins.bool
     is_excused: _builtins.bool
@@ -3033,6 +3041,7 @@ class Task(_message.Message):
         main: Global___MainTask | None = ...,
         peers: Global___Peers | None = ...,
         log_limit: _builtins.int = ...,
+        is_safe: _builtins.bool = ...,
         is_leaving: _builtins.bool = ...,
         is_bypassed: _builtins.bool = ...,
         is_excused: _builtins.bool = ...,
@@ -3041,7 +3050,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "is_safe", b"is_safe", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015
@@ -4983,8 +4992,10 @@ class NetworkService(_message.Message):
     STACK_FIELD_NUMBER: _builtins.int
     PRIVATE_NAMES_FIELD_NUMBER: _builtins.int
     OLD_CLIENTS_FIELD_NUMBER: _builtins.int
+    RESOLVES_TO_SELF_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     stack: _builtins.str
+    resolves_to_self: _builtins.bool
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5002,10 +5013,11 @@ class NetworkService(_message.Message):
         stack: _builtins.str = ...,
         private_names: _abc.Iterable[_builtins.str] | None = ...,
         old_clients: _abc.Iterable[_builtins.str] | None = ...,
+        resolves_to_self: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "old_clients", b"old_clients", "private_names", b"private_names", "service_id", b"service_id", "stack", b"stack", "virtual_ips", b"virtual_ips"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "old_clients", b"old_clients", "private_names", b"private_names", "resolves_to_self", b"resolves_to_self", "service_id", b"service_id", "stack", b"stack", "virtual_ips", b"virtual_ips"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,9 +27,9 @@ from core.model.network import PROBES
 from core.model.tunnels import Tunnel
 from core.settings.labels import STACK
 from core.settings.one_offs import OF_STACK
+from core.settings.ready import START_PERIOD
 from core.settings.routes import is_router
 from core.settings.task_template import hostname_of
-from core.settings.service import settings_of
 from core.settings.teams import stack_of
 from manager.queries.encryption import can_encrypt
 
@@ -87,7 +87,7 @@ def entries_of(
 def _resolves_to_self(service: Service) -> bool:
     """Return whether the service has one replica and the policy `safe`. More replicas may use the name to meet."""
     spec = service.spec
-    has_safe_defaults = settings_of(spec).ready.start_period > 0
+    has_safe_defaults = START_PERIOD in spec.labels
     return has_safe_defaults and spec.mode.has_replicas and spec.replicas == 1
 
 

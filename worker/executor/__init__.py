@@ -5,7 +5,7 @@ repeated call does nothing if the task is already prepared, started or removed. 
 (retry the call) or TaskError (the task has failed).
 """
 
-from collections.abc import Awaitable, AsyncGenerator, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 from typing import Protocol
 
 from core.model import LogLine, LogOptions, NodeDescription, Readiness, Task

@@ -36,7 +36,7 @@ async def user_id_of(containers: Containers, container: Container) -> int:
 def _passwd_in(archive: IO[bytes]) -> str:
     with suppress(tarfile.TarError), tarfile.open(fileobj=archive, mode="r:") as tar:
         for entry in tar:
-            is_passwd = entry.isreg() and posixpath.normpath(entry.name) == "passwd"
+            is_passwd = entry.isreg() and posixpath.normpath(entry.name).lstrip("/") == "passwd"
             if is_passwd and (file := tar.extractfile(entry)):
                 return file.read(_MAX_PASSWD).decode(errors="replace")
     return ""

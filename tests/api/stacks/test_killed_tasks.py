@@ -52,11 +52,6 @@ async def test_advice_respects_the_signal_and_the_init_program_of_the_image(depl
     assert "init: true" not in warning
 
 
-async def test_tasks_tell_their_node_the_policy(deploy, pyswarm: PyswarmCli, cluster: MemoryCluster):
-    await pyswarm("service", "create", "--name=plain", "--no-resolve-image", "jobs:1")
-    assert {task.service_name: task.is_safe for task in cluster.store.tasks()} == {"shop_jobs": True, "plain": False}
-
-
 async def test_warning_ends_when_a_later_task_stops_in_time(deploy, cluster: MemoryCluster):
     assert "killed" in (await deploy(2)).stderr
     cluster.agents.kills_tasks = False

@@ -17,6 +17,9 @@ class Software(NamedTuple):
     """The variable that sets another data directory."""
     early_ports: tuple[int, ...] = ()
     """Ports that it opens before it accepts clients."""
+    private_files: tuple[str, ...] = ()
+    """The variables that name files which only its user, `user_id`, may read. Otherwise it refuses to start."""
+    user_id: int = 0
 
 
 STORES = (
@@ -34,7 +37,13 @@ STORES = (
     Software("CockroachDB", (26257,), ("cockroach",)),
     Software("Cassandra", (9042,), ("cassandra",)),
     Software("Neo4j", (7687,), ("neo4j",)),
-    Software("Elasticsearch", images=("elasticsearch", "opensearch")),
+    Software(
+        "Elasticsearch",
+        images=("elasticsearch",),
+        private_files=("ELASTIC_PASSWORD_FILE", "KEYSTORE_PASSWORD_FILE"),
+        user_id=1000,
+    ),
+    Software("OpenSearch", images=("opensearch",)),
     Software("ClickHouse", images=("clickhouse", "clickhouse-server")),
     Software("InfluxDB", images=("influxdb",)),
     Software("Redis", (6379,), ("redis", "valkey", "keydb")),
@@ -53,6 +62,8 @@ _OTHERS = Software("mail, SSH, DNS and the like", (21, 22, 25, 53, 110, 143, 389
 EARLY_PORTS = frozenset(port for software in STORES for port in software.early_ports)
 NOT_HTTP = EARLY_PORTS | {port for software in (*STORES, _PROXIES, _OTHERS) for port in software.ports}
 FOLDER_VARIABLES = tuple(software.folder_variable for software in STORES if software.folder_variable)
+INIT_PROGRAMS = frozenset({"init", "s6-svscan", "tini", "dumb-init"})
+"""The file names of init programs that images bring. s6-overlay has /init."""
 SCRATCH_FOLDERS = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log")  # noqa: S108 - paths in containers
 """Images declare volumes here only to bypass the container's layers. Their content is no data to keep."""
 CACHE_NAMES = frozenset({".cache", ".vite", "__pycache__"})
@@ -63,9 +74,13 @@ def is_data_directory(path: str) -> bool:
     return any(re.fullmatch(software.folders, path) for software in STORES if software.folders)
 
 
+def software_of(image: str) -> Software | None:
+    name = re.split("[:@]", image.rpartition("/")[2])[0]
+    return next((software for software in (*STORES, _PROXIES) if name in software.images), None)
+
+
 def is_store(image: str, ports: Collection[int]) -> bool:
     """Return whether a service is a database or a queue, by its image's name or by the ports on which it listens."""
-    name = re.split("[:@]", image.rpartition("/")[2])[0]
-    if name in _PROXIES.images:
-        return False
-    return any(name in software.images or not set(ports).isdisjoint(software.ports) for software in STORES)
+    if (known := software_of(image)) is not None:
+        return known in STORES
+    return any(port in software.ports for software in STORES for port in ports)

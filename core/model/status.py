@@ -252,6 +252,10 @@ class ContainerStatus:
     """Whether clients still sent data on open connections when the task had to stop."""
     was_interrupted: bool = False
     """Whether its engine, its host or a user has ended it. Set only under the policy `safe`."""
+    stop_signal: str = ""
+    """The signal that the spec or the image's `STOPSIGNAL` names; empty if neither does."""
+    has_own_init: bool = False
+    """Whether the entrypoint is an init program. Some of them refuse to run below another one."""
 
 
 @dataclass(frozen=True, slots=True)

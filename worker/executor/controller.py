@@ -6,6 +6,7 @@ import time
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Sequence
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +45,7 @@ from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.templates import Templates
 from worker.executor.unnamed_volumes import UnnamedVolumes
+from worker.executor.user_ids import user_id_of
 from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy
@@ -446,8 +448,8 @@ class ContainerController:
             if self._other_writers is not None:
                 await self._other_writers.check(await self._templates.task())
             if (project := self._project()) and (container := await self._find()):
-                user = await self._containers.user(container)
-                await project.before_start(self._task, await self._containers.root(), user)
+                find_user = partial(user_id_of, self._containers, container)
+                await project.before_start(self._task, await self._containers.root(), find_user)
             await self._run_change(self._start)
         finally:
             if self._change is None or self._change.done():
@@ -492,6 +494,9 @@ class ContainerController:
         self._started.set()
         volumes = tuple(sorted(running.image_volumes))
         status = ContainerStatus(container.id, running.pid, address=running.address, image_volumes=volumes)
+        status = dataclasses.replace(
+            status, stop_signal=running.stop_signal, has_own_init=kills.is_init(running.entrypoint)
+        )
         self._observed = Observed(status, running.ports)
         self._has_health_check = running.has_health_check
 

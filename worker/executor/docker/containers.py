@@ -113,12 +113,17 @@ class DockerContainers(ContainerTable):
         pid, settings = details["State"]["Pid"], details["NetworkSettings"]
         await self._correct_routes(container, pid, attachments)
         record_health(container, health_of_state(details["State"]))
-        self._check_early(container, task, pid, details.get("Config", {}))
+        config = details.get("Config", {})
+        self._check_early(container, task, pid, config)
         address = next(
             (found["IPAddress"] for found in (settings["Networks"] or {}).values() if found["IPAddress"]), ""
         )
-        has_check, volumes = bool(details["State"].get("Health")), details.get("Config", {}).get("Volumes") or ()
-        return Running(pid, address, published_ports(task, settings["Ports"]), has_check, volumes)
+        has_check = bool(details["State"].get("Health"))
+        volumes = config.get("Volumes") or ()
+        stop_signal = config.get("StopSignal") or ""
+        entrypoint = config.get("Entrypoint") or ()
+        ports = published_ports(task, settings["Ports"])
+        return Running(pid, address, ports, has_check, volumes, stop_signal, entrypoint)
 
     async def stop(self, container: Container) -> None:
         try:

@@ -85,6 +85,8 @@ class ReleasedService:
     """Why a release with a watch removes the service before it changes the others."""
     plan: UpdatePlan | None = None
     """None for a removal, under the policy `swarm`, and in records from before feature level 8."""
+    volumes: tuple[str, ...] = ()
+    """The volumes for one writer on which a new image had started when the revert began. Empty under `swarm`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -284,6 +284,10 @@ class TaskStatus:
     """The Shortage of the node when the task failed, if any."""
     start_failed: bool = False
     """Whether the node has created the container, but could not start its process."""
+    has_written: bool = False
+    """Whether the node has found that the task wrote to a volume for one writer while it started."""
+    is_converting: bool = False
+    """Whether the starting task has written, and does not listen yet."""
 
     @property
     def killed_after(self) -> int:

@@ -20,6 +20,8 @@ class Controller(Protocol):
     on_health: Callable[[str], None]
     """If the service has a quorum, `start` and `wait` raise no UnhealthyError. They call this with the error, and with
     an empty text when the task is healthy."""
+    on_write: Callable[[bool], None]
+    """`start` calls this if the task has written to a volume for one writer, with `TaskStatus.is_converting`."""
 
     @property
     def observed(self) -> Observed:

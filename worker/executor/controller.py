@@ -42,6 +42,7 @@ from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
+from worker.executor.start_writes import reporting_writes
 from worker.executor.templates import Templates
 from worker.network import Attachment, Networks
 from worker.router import container as router
@@ -96,6 +97,7 @@ class ContainerController:
         self._had_clients = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
         self.on_health: Callable[[str], None] = lambda error: None
+        self.on_write: Callable[[bool], None] = lambda is_converting: None
         self._is_member = settings_of(task.spec).quorum > 0
         if not is_final(task.status.state):
             shared.image_files.register(task, self._templates.task)
@@ -139,11 +141,12 @@ class ContainerController:
         container = await self._running()
         if is_router(self._task):
             await self._wait_for_routes(container)
-        if self._options.post_start:
-            await self._post_start(container)
-        await self._while_healthy(container, container.healthy, container.ended)
-        if (check := self._readiness_check()) is not None:
-            await self._wait_until_ready(container, check)
+        async with reporting_writes(self._task, self._observed.container, self._shared.backend.volumes, self.on_write):
+            if self._options.post_start:
+                await self._post_start(container)
+            await self._while_healthy(container, container.healthy, container.ended)
+            if (check := self._readiness_check()) is not None:
+                await self._wait_until_ready(container, check)
         await self._find_hidden_files()
         await self._check(container)
 

@@ -48,6 +48,7 @@ class TaskManager:
         self.controller = controller
         controller.on_readiness = self._report_readiness
         controller.on_health = self._report_health
+        controller.on_write = self._report_write
         self._clock = clock
         self._on_status = on_status
         self._groups = groups or Groups()
@@ -233,6 +234,10 @@ class TaskManager:
     def _report_health(self, error: str) -> None:
         if error != self.status.err:
             self._set_status(replace(self.status, timestamp=self._clock.now(), err=error))
+
+    def _report_write(self, is_converting: bool) -> None:
+        now = self._clock.now()
+        self._set_status(replace(self.status, timestamp=now, has_written=True, is_converting=is_converting))
 
     async def _call(self, call: machine.Call) -> None:
         try:

@@ -1,0 +1,94 @@
+"""Reports that a starting task has written to a volume for one writer. It may be converting its data."""
+
+import asyncio
+import os
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from core.clock import SECOND
+from core.known_software import EARLY_PORTS
+from core.model import ContainerStatus, Task
+from core.settings.ready import plain_address
+from core.settings.service import settings_of
+from worker.listeners import listeners_of
+from worker.volumes.engine import VolumeEngine
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.recent_writes import has_write_since
+
+_FIRST_PAUSE = 0.5
+_LONGEST_PAUSE = 5.0
+_START_TIME_FIELD = 19
+"""The index in /proc/PID/stat, counted from the field after the command's name."""
+
+
+@asynccontextmanager
+async def reporting_writes(
+    task: Task, container: ContainerStatus | None, volumes: VolumeEngine, report: Callable[[bool], None]
+) -> AsyncIterator[None]:
+    """Watch a task with a readiness label while the block waits for its start. `report` is `Controller.on_write`."""
+    names = [claim.name for claim in task.volumes if not claim.is_shared]
+    if not names or container is None or settings_of(task.spec).ready.ports is None:
+        yield
+        return
+    watch = _Watch(container.pid, names, volumes, report)
+    polling = asyncio.create_task(watch.poll())
+    try:
+        yield
+    finally:
+        polling.cancel()
+    await watch.finish()
+
+
+class _Watch:
+    def __init__(self, pid: int, names: Sequence[str], volumes: VolumeEngine, report: Callable[[bool], None]) -> None:
+        self._pid = pid
+        self._names = names
+        self._volumes = volumes
+        self._report = report
+        self._has_reported = False
+
+    async def poll(self) -> None:
+        """Report the first write, and then that the task listens."""
+        pause = _FIRST_PAUSE
+        while True:
+            await asyncio.sleep(pause)
+            pause = min(pause * 1.2, _LONGEST_PAUSE)
+            if not (self._has_reported or await self._has_written()):
+                continue
+            listens = await asyncio.to_thread(_listens, self._pid)
+            if listens or not self._has_reported:
+                self._report(not listens)
+                self._has_reported = True
+            if listens:
+                return
+
+    async def finish(self) -> None:
+        """Report a write since the last poll. The task has no clients yet, so it is no upload."""
+        if not self._has_reported and await self._has_written():
+            self._report(False)
+
+    async def _has_written(self) -> bool:
+        try:
+            since = await asyncio.to_thread(_started_at, self._pid)
+            folder = await self._volumes.folder()
+        except (OSError, VolumeError):  # the process has ended, or the engine does not respond
+            return False
+        for name in self._names:
+            if await asyncio.to_thread(has_write_since, folder.path / name / "_data", since):
+                return True
+        return False
+
+
+def _listens(pid: int) -> bool:
+    sockets = listeners_of(pid) or ()
+    return any(port not in EARLY_PORTS and not plain_address(address).is_loopback for address, port in sockets)
+
+
+def _started_at(pid: int) -> int:
+    """Return when the process began (ns). The kernel also knows this after a restart of the daemon."""
+    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    after_boot = int(fields[_START_TIME_FIELD]) * SECOND // os.sysconf("SC_CLK_TCK")
+    booted_at = time.time_ns() - time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+    return booted_at + after_boot

@@ -69,6 +69,13 @@ class Spared(StrEnum):
     PAUSED = "paused"
     DATA = "data"
     """A newer image already runs on a volume for one writer, and may have converted its data."""
+    RETURNED = "returned"
+    """The earlier version has failed on such a volume, so the service has got the newer one again."""
+    NEEDED = "needed"
+    """The release has added the service, and one that is spared for its data depends on it."""
+
+
+FOR_DATA = (Spared.DATA, Spared.RETURNED)
 
 
 class Progress(StrEnum):

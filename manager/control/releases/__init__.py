@@ -18,6 +18,7 @@ old tasks (`manager/trials/switch.py`), removals come last (`removals.py`), and 
 ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, and ends the watch.
 
 `update_plan/` decides how each service is updated, and `switches.py` begins, ends and undoes the switches.
+`sparing.py` decides which services keep their new version in a revert.
 
 A restart raises `force_update` in the present specs, and its revert lowers it again (`restarts.py`). Other releases
 keep that counter, and look past restarts for the stack's earlier state.

@@ -12,7 +12,7 @@ from core.model import DependencyCondition, Release, ReleasedService, ReleaseReq
 from core.model.releases import ReleaseOptions
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
-from core.settings.releases import ACTIVE, Action, Revert, State
+from core.settings.releases import ACTIVE, FOR_DATA, Action, Revert, Spared, State
 from core.settings.service import settings_of, with_kept_replicas
 from manager.control.networks import with_network_ids
 from manager.control.releases.backups import planned_backups
@@ -221,12 +221,17 @@ def _counts_as_good(release: Release) -> bool:
 
 
 def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
-    """Return the earlier specs of a release that has not reached a good state, except for what users have changed."""
+    """Return the earlier specs of a release that has not reached a good state, except for what users have changed.
+
+    Under `safe`, a version that has stayed because of its data is the one to which later reverts return.
+    """
     if _counts_as_good(last) or last.state == State.REVERTED:
         return {}
+    staying = (*FOR_DATA, Spared.NEEDED) if last.watch is not None else ()
     return {
         member.name: unpacked(last.specs).earlier.get(member.name)
         for member in changed_services(last)
+        if member.spared not in staying
         if (services[member.name].release is not None if member.name in services else member.action == Action.REMOVE)
     }
 

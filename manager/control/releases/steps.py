@@ -6,20 +6,20 @@ from dataclasses import dataclass, replace
 
 from core.clock import SECOND
 from core.codec import dump
-from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition, PyswarmError
 from core.ids import IdSource
-from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec, TaskState
+from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec
 from core.model.traffic import RoutingStatus
-from core.settings.releases import Action, Cause, Progress, Revert, Spared, State
+from core.settings.releases import Cause, Progress, Revert, Spared, State
 from manager.control.kinds import writes_of
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
-from manager.control.releases.progress import READY, Judge, needs_revert, stalled
+from manager.control.releases.progress import READY, Judge, stalled
 from manager.control.releases.renames import hand_over, takes_over
 from manager.control.releases.restarts import force_update_of
 from manager.control.releases.service_progress import Verdict, is_past_timeout
+from manager.control.releases.sparing import stays_broken, with_returned, with_spared
 from manager.control.releases.switches import follow_method, give_room
 from manager.control.releases.update_plan.plan import method_of
 from manager.control.releases.watch import Watches, withdraw_names
@@ -27,19 +27,18 @@ from manager.control.services import add_service, delete_service, restore_spec, 
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
-from manager.queries.bindings import exclusive_volumes
 from manager.queries.releases import (
     active_release,
     changed_services,
+    has_mark,
     is_first,
     is_past_watch,
     is_same_spec,
     pending_backups,
     services_of,
     target_of,
-    unpacked,
 )
-from manager.queries.tasks import is_live, replaces_tasks
+from manager.queries.tasks import replaces_tasks
 from manager.queries.teams import team_of
 from manager.state.store import KINDS, PENDING, Transaction, View
 
@@ -119,7 +118,8 @@ def _advance_running(
 def _advance_revert(
     tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], ids: IdSource, now: int, may_expire: bool
 ) -> bool:
-    verdicts = {member.name: verdicts[member.name] for member in changed_services(release) if not member.spared}
+    awaited = [member.name for member in changed_services(release) if member.spared in ("", Spared.RETURNED)]
+    verdicts = {name: verdicts[name] for name in awaited}
     mark = tx.mark
     refusal = _send_due(tx, release, verdicts, ids, now)
     if tx.mark > mark:
@@ -130,9 +130,31 @@ def _advance_revert(
     cause = refusal or _first_cause(verdicts)
     if cause is None and may_expire:
         cause = _expired(tx, release, verdicts, now)
-    if cause is not None:
-        tx.change(release, state=State.FAILED, revert_cause=cause)
+    if cause is None:
+        return False
+    if _return_to_new_version(tx, release, cause, ids, now):
+        return True
+    tx.change(release, state=State.FAILED, revert_cause=cause)
     return False
+
+
+def _return_to_new_version(tx: Transaction, release: Release, failure: ReleaseCause, ids: IdSource, now: int) -> bool:
+    """Undo the revert of a service whose earlier version fails on its data. Return whether this was done."""
+    changed = with_returned(tx, release, failure)
+    if changed is None:
+        return False
+    mark = tx.mark
+    tx.update(changed)
+    forward = replace(changed, state=State.RUNNING)
+    try:
+        for member in changed.services:
+            service = tx.service_by_name(member.name)
+            if member.spared in (Spared.RETURNED, Spared.NEEDED) and not has_mark(release, service):
+                send(tx, forward, member, service, ids, now)
+    except PyswarmError:
+        tx.rollback(mark)
+        return False
+    return True
 
 
 def _first_cause(verdicts: Mapping[str, Verdict]) -> ReleaseCause | None:
@@ -297,54 +319,17 @@ def _fail(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
         tx.change(release, state=State.FAILED, cause=cause)
         return
     release = replace(release, state=State.REVERTING, cause=cause)
-    services = services_of(tx, release.stack)
-    spared = {}
-    for member in changed_services(release):
-        service = services.get(member.name)
-        if needs_revert(release, member, service):
-            spared[member.name] = _why_spared(tx, release, member, service)
-    members = tuple(replace(member, spared=spared.get(member.name, "")) for member in release.services)
-    tx.update(replace(release, services=members))
+    tx.update(with_spared(tx, release))
     if not is_first(release):
         halt_one_shots(tx, release.stack)
-
-
-def _why_spared(view: View, release: Release, member: ReleasedService, service: Service | None) -> str:
-    """Return why the revert leaves a changed service alone; empty if it does not."""
-    is_forced = release.options.revert == Revert.ALWAYS
-    if is_first(release):
-        return "" if is_forced and member.action == Action.CREATE else Spared.FIRST_RELEASE
-    earlier = unpacked(release.specs).earlier.get(member.name)
-    if member.is_one_shot or member.had_completed:
-        return Spared.ONE_SHOT
-    if is_forced or service is None or earlier is None:
-        return ""
-    if member.name in release.options.keep_paused:
-        return Spared.PAUSED
-    is_cause = release.cause is not None and release.cause.service == member.name
-    return Spared.DATA if _may_have_converted_data(view, service, earlier, is_cause) else ""
-
-
-def _may_have_converted_data(view: View, service: Service, earlier: ServiceSpec, has_failed: bool) -> bool:
-    """Return whether another pulled image has started on a volume for one writer. A failed one must still run."""
-    image = service.spec.task.container.image
-    if image == earlier.task.container.image or is_cluster_image(image) or not exclusive_volumes(view, service):
-        return False
-    least_state = TaskState.RUNNING if has_failed else TaskState.STARTING
-    tasks = [task for task in view.tasks_of_service(service.id) if task.spec.container.image == image]
-    return any(is_live(task) and task.status.state >= least_state for task in tasks)
 
 
 def _finish(tx: Transaction, release: Release) -> None:
     if release.cause is None:
         tx.change(release, state=State.SUCCEEDED)
         return
-    stays_broken = any(
-        member.spared == Spared.FIRST_RELEASE
-        or (member.name == release.cause.service and member.spared in (Spared.PAUSED, Spared.DATA))
-        for member in release.services
-    )
-    tx.change(release, state=State.FAILED if stays_broken else State.REVERTED)
+    is_broken = any(stays_broken(release, member) for member in release.services)
+    tx.change(release, state=State.FAILED if is_broken else State.REVERTED)
     for item in release.objects if release.options.revert == Revert.ALWAYS else ():
         with suppress(PyswarmError):  # it is in use, or a user has removed it
             if item.is_new:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from core.clock import SECOND
-from core.settings.releases import Action, Cause, Progress, Spared, State
+from core.settings.releases import FOR_DATA, Action, Cause, Progress, Spared, State
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
 from pyswarm.common import api
@@ -14,6 +14,8 @@ _SPARED: dict[str, str] = {
     Spared.FIRST_RELEASE: "it has no earlier release",
     Spared.PAUSED: "its failure_action is pause",
     Spared.DATA: "its new image may have converted its data",
+    Spared.RETURNED: "its earlier version has failed on its data, so it has the new one again",
+    Spared.NEEDED: "a service that keeps its new version depends on it",
 }
 
 
@@ -125,6 +127,31 @@ def _how_to_restore(release: api.Release) -> Iterator[str]:
         yield from (f"    {command}" for command in commands)
 
 
+def _with_converted_data(release: api.Release) -> list[api.ReleasedService]:
+    """Return the services whose earlier versions may be unable to read their data."""
+    failed = release["RevertCause"].get("Service") if "RevertCause" in release else None
+    exposed = [item for item in release["Services"] if "Volumes" in item]
+    return [item for item in exposed if item.get("NotReverted") in FOR_DATA or item["Name"] == failed]
+
+
+def _how_to_go_back(release: api.Release, converted: Sequence[api.ReleasedService]) -> Iterator[str]:
+    """Yield the commands that restore the earlier data and version. A task that runs would convert the data again."""
+    yield "To go back, restore a backup from before this release, unless the earlier version can read the present data:"
+    yield "    pyswarm service scale " + " ".join(f"{item['Name']}=0" for item in converted)
+    for volume in sorted({volume for item in converted for volume in item["Volumes"]}):
+        yield f"    pyswarm volume backups {volume}"
+        yield f"    pyswarm volume restore {volume} --from SNAPSHOT"
+    command = f"pyswarm stack rollback {release['Stack']}"
+    # Without a number, a rollback skips a reverted release, and repeats a failed rollback.
+    if release["State"] == State.REVERTED or release.get("IsRollback"):
+        if "Previous" not in release:
+            yield "Then deploy the earlier files."
+            return
+        command += f" {release['Previous']}"
+    yield "Then deploy the earlier files, or run:"
+    yield f"    {command}"
+
+
 def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines that say how a release has ended, and which state the stack has.
 
@@ -143,6 +170,9 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
         if reason := item.get("NotReverted"):
             yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
     yield from _how_to_restore(release)
+    converted = _with_converted_data(release)
+    if converted:
+        yield from _how_to_go_back(release, converted)
     if release["State"] == State.REVERTED:
         verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
         if errors:
@@ -160,6 +190,12 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
         return
     if release.get("IsRestart"):  # a rollback would undo the deployment before it
         yield f"{name} failed. See `pyswarm stack explain {stack}`"
+        return
+    if converted and failure:
+        yield f"{name} failed. Its new image may have converted the data: deploy a version that reads it, or go back"
+        return
+    if converted:
+        yield f"{name} failed. A task that still converts its data goes on: see `pyswarm stack explain {stack}`"
         return
     existed = any(item["Action"] != Action.CREATE for item in release["Services"])
     yield f"{name} failed. {what_stays(stack, existed)}"

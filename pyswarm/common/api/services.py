@@ -253,6 +253,8 @@ class ReleasedService(ReleaseProgress, ReleaseSpecs):
     Action: str
     OneShot: NotRequired[bool]
     NotReverted: NotRequired[str]
+    Volumes: NotRequired[list[str]]
+    """After a failure, the volumes whose data the new image may have converted."""
     Conflict: NotRequired[str]
     """Why the service is removed before the others change."""
     Plan: NotRequired[UpdatePlan]

@@ -20,6 +20,7 @@ from core.settings import ready
 from core.settings.releases import NO_LIMIT, Action, Cause, Progress, State
 from core.settings.service import settings_of
 from core.units import format_duration
+from manager.control.releases.allowed_waits import end_of_allowed_waits
 from manager.control.releases.one_shots import is_busy
 from manager.control.releases.restarts import force_update_of
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
@@ -122,11 +123,12 @@ class ServiceJudge:
         is_migrating = self._member.is_one_shot and is_busy(self._view, self._service)
         if is_migrating or self._status.phase is Phase.CANARY:
             last_progress = self._now
+        waits_end = end_of_allowed_waits(self._view, self._release, self._service, last_progress)
         is_replaced = bool(self._new_tasks) and not self._member.is_one_shot
         return Verdict(
             Progress.UPDATING,
             status=self._status,
-            active_until=last_progress + max(self._config.delay, self._monitor),
+            active_until=waits_end + max(self._config.delay, self._monitor),
             watch_time=self._monitor if is_replaced else 0,
             was_down=is_replaced and self._follows_a_stop() and listens(self._view, self._service),
             has_switched=is_switched(self._service) if is_switching(self._service) else None,

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from graphlib import TopologicalSorter
+from itertools import product
 
 from core.errors import InvalidArgument
 from core.model import ReleasedService, ServiceSpec
@@ -46,6 +47,9 @@ def in_order(
             graph.add(graph.awaits if is_ordered else graph.after, name, other)
         for other in sorted(members.keys() & member.after):
             graph.add(graph.after, name, other)
+    cron_jobs = [name for name in members if is_ordered and settings_of(specs[name]).cron]
+    for name, other in product(cron_jobs, sorted(one_shots)):
+        graph.add(graph.awaits, name, other)  # otherwise a run could have the new code before its migration
     removals = [member for member in changed if member.action == Action.REMOVE]
     return [
         *(member for member in removals if not member.is_removed_last),

@@ -214,6 +214,8 @@ class Judge:
 
     def _waits_by_itself(self, spec: ServiceSpec) -> bool:
         """Return whether the service has not started yet, so that its tasks wait for its dependencies anyway."""
+        if self._release.options.is_ordered and settings_of(spec).cron:
+            return False  # it also awaits migrations that its `depends_on` does not name
         sidecar = settings_of(spec).sidecar
         main = self._services.get(sidecar.main if sidecar else spec.name)
         if main is not None:

@@ -154,3 +154,26 @@ def test_images_of_the_last_five_releases_survive_a_prune(shop: Shop) -> None:
     assert [shop.store.named(Image, item) is not None for item in references] == [False] * 2 + [True] * 5
     assert shop.deploy(is_rollback=True, rollback_to=3).state == State.SUCCEEDED
     assert shop.images()["web"] == references[2]
+
+
+def cron_job(image: str):
+    spec = migration(image, "report", is_job=True)
+    return replace(spec, labels={**spec.labels, CRON: "* * * * *"})
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize(("image", "is_updated"), [("m:70", True), ("fails:70", False)])
+def test_cron_job_gets_new_code_only_after_the_migration(shop: Shop, is_new: bool, image: str, is_updated: bool):
+    web = server("web", "web:1", after="migrate")
+    shop.deploy(migration("m:1"), web, *([] if is_new else [cron_job("m:1")]))
+    shop.send(migration(image), web, cron_job("m:2"))
+    shop.run(65)
+    assert ("report", "m:2") not in shop.started
+    shop.finish(2)
+    assert (shop.images().get("report") == "m:2") is is_updated
+
+
+def test_cron_job_awaits_no_migration_under_swarm(shop: Shop):
+    shop.deploy(migration("m:1", is_job=True), cron_job("m:1"))
+    shop.send(migration("m:70", is_job=True), cron_job("m:2"), is_ordered=False)
+    assert shop.images()["report"] == "m:2"

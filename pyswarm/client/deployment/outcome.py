@@ -1,4 +1,4 @@
-"""Reports what the managers find about a stack after its release: problems, and the URLs that respond.
+"""Reads what the managers find about a stack after its release: problems, and the URLs that respond.
 
 A release judges only the services that it changes, and does not wait for certificates.
 """
@@ -12,7 +12,7 @@ from pyswarm.client.deployment.explanations import problem_lines, read_explanati
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
-from pyswarm.client.deployment.waiting import conclude, not_up
+from pyswarm.client.deployment.waiting import not_up
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.progress.report import Line
 from pyswarm.client.progress.verification import Verification
@@ -28,15 +28,15 @@ _OF_AN_OUTAGE = ("failures", "not-restarted", "placement", "no-servers", "not-li
 _Findings = Mapping[str, Sequence[api.Finding]]
 
 
-def report_outcome(
+def await_outcome(
     client: Client,
     stack: str,
     names: Sequence[str],
     timeout: int | None,
     reporter: Reporter,
     unchanged: Collection[str] = (),
-) -> None:
-    """Wait until the findings about the services are decided, and report them. Raise OperationFailed for errors.
+) -> dict[str, Verification]:
+    """Wait until the findings about the services are decided, and return them. Raise OperationFailed for errors.
 
     `timeout` is in nanoseconds: 0 for no limit, and None for the default. `unchanged` are the services that a
     successful release has left alone. If they lack a node that is down, this is only reported.
@@ -61,7 +61,7 @@ def report_outcome(
             raise OperationFailed(_failure(client, not_up(stack, limit), list(pending), found))
         show([Line(name, _waiting_text(items[0])) for name, items in pending.items()])
         time.sleep(_PERIOD)
-    conclude(stack, {name: Verification.of(items) for name, items in found.items()}, reporter)
+    return {name: Verification.of(items) for name, items in found.items()}
 
 
 def errors_of(client: Client, names: Sequence[str]) -> list[str]:

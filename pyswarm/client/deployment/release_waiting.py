@@ -1,7 +1,7 @@
 """Shows a release until it has ended. The leader decides how it ends, whether or not a client waits."""
 
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -10,12 +10,12 @@ from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, Stat
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.explanations import failure_reasons
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT, DeployOptions
-from pyswarm.client.deployment.outcome import errors_of, report_outcome
+from pyswarm.client.deployment.outcome import await_outcome, errors_of
 from pyswarm.client.deployment.releases import path_of
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
 from pyswarm.client.deployment.statuses import with_statuses
-from pyswarm.client.deployment.waiting import not_up
+from pyswarm.client.deployment.waiting import conclude, not_up
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of
 from pyswarm.client.progress.report import Line, one_line
@@ -87,10 +87,25 @@ class ReleaseWait:
             self._has_ended = True
             if "Cause" in release:
                 raise ReleaseFailed(release, self._errors_after_revert(release))
-            self._reporter.status(next(ending(release)))
         names = list(dict.fromkeys([*changed, *others]))
         unchanged = set(others) - set(changed) if release else ()
-        report_outcome(self._client, self._stack, names, self._options.timeout, self._reporter, unchanged)
+        self._report_outcome(release, names, unchanged)
+
+    def _report_outcome(self, release: api.Release | None, names: Sequence[str], unchanged: Collection[str]) -> None:
+        """Report the stack's findings. Under `safe`, report the release's success only if they have no error."""
+        is_safe = self._options.is_safe
+        if release and not is_safe:
+            self._reporter.status(next(ending(release)))
+        try:
+            found = await_outcome(self._client, self._stack, names, self._options.timeout, self._reporter, unchanged)
+        except OperationFailed as error:
+            if not (release and is_safe):
+                raise
+            state = f"Release {release['Number']} has passed its watch, so its changes stay"
+            raise OperationFailed(f"{error.message}\n{state}") from None
+        if release and is_safe:
+            self._reporter.status(next(ending(release)))
+        conclude(self._stack, found, self._reporter)
 
     def _errors_after_revert(self, release: api.Release) -> list[str]:
         if release["State"] != State.REVERTED:
@@ -206,6 +221,8 @@ class ReleaseWait:
         subject = f"Release {release['Number']} of {self._stack}" if self._options.is_safe else self._stack
         yield not_up(subject, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
         yield cause_of(cause)
+        if cause["Code"] == Cause.NO_PROGRESS and self._options.is_safe:
+            yield "    if it only needs more time, pass a longer --timeout"
         if cause["Code"] == Cause.ERRORS:
             yield from _output_of_new_tasks(release)
         name = cause.get("Service", "")

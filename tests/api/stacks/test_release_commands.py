@@ -324,3 +324,17 @@ async def test_cluster_without_releases_refuses_their_commands_and_the_policy(
     for command in (*commands, ("stack", "releases", "shop"), ("stack", "cancel", "shop")):
         refused = await pyswarm.run(*command)
         assert (refused.exit, "update pyswarm on all managers" in refused.stderr) == (1, True)
+
+
+async def test_error_after_the_watch_is_not_preceded_by_a_success(shop: Shop):
+    services = {"once": {"image": "app:1", "restart": "no"}}
+    shop.file.write_text(json.dumps({"services": services}))
+    await shop.pyswarm(*shop.command)
+    (task,) = (task for task in shop.cluster.store.tasks() if task.service_name == "shop_once")
+    status = replace(task.status, state=TaskState.FAILED, err="task: non-zero exit (1)")
+    await shop.cluster.write(lambda tx: tx.change(tx.task(task.id), status=status))
+    shop.file.write_text(json.dumps({"services": services | {"web": {"image": "app:2"}}}))
+    failed = await shop.pyswarm.run(*shop.command)
+    assert (failed.exit, "succeeded" in failed.stdout) == (1, False)
+    assert "shop did not come up:\nshop_once: " in failed.stderr
+    assert failed.stderr.endswith("Release 3 has passed its watch, so its changes stay\n")

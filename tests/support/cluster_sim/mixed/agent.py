@@ -10,6 +10,7 @@ from core.settings.routes import valid_routes
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
 from tests.support.cluster_sim.mixed.containers import End
 from tests.support.cluster_sim.mixed.specs import (
+    DATABASE,
     JOBS,
     LISTENERS,
     PORT,
@@ -81,6 +82,9 @@ class MixedAgent(SimAgent):
             held.status = checked(held.status, readiness, self._world.now)
             self._report(held.task.id)
             return None
+        if held.task.service_name == DATABASE and image_of(held.task.spec) == Image.SLOW:
+            held.status = replace(held.status, has_written=True, is_converting=True)
+            self._report(held.task.id)
         return self._seconds(5, 15) if image_of(held.task.spec) == Image.SLOW else self._seconds(0, 1)
 
     def _life_time(self, task: Task) -> int | None:

@@ -1,18 +1,30 @@
 """A good release succeeds if it fits one task at a time, and a release's result is true.
 
-Visitors return to an older version only in a revert or rollback.
+Visitors return to an older version only in a revert or rollback. A revert spares a database that converts its data, and
+a cron job gets its spec after the migration.
 """
 
 from dataclasses import dataclass
 
 from core.model import Node, Release, Service, ServiceSpec, Task, TaskSpec, UpdateState, UpdateStatus, Volume
 from core.settings.releases import Action, Cause, State
-from manager.queries.releases import unpacked
+from manager.orchestrator.start_conditions import has_completed
+from manager.queries.releases import changed_services, has_mark, unpacked
 from manager.state.store import Commit, EventKind
+from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.mixed import room
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.faults import Faults
-from tests.support.cluster_sim.mixed.specs import SIDECAR, WEB, can_work, label_of, version_of
+from tests.support.cluster_sim.mixed.specs import (
+    CRON,
+    DATABASE,
+    MIGRATION,
+    SIDECAR,
+    WEB,
+    can_work,
+    label_of,
+    version_of,
+)
 from tests.support.cluster_sim.mixed.world import MixedWorld
 
 
@@ -57,6 +69,9 @@ class ReleaseRules:
             attempt.must_succeed &= room.fits_one_at_a_time(self._world, attempt.wanted.values())
         for release in _with_new_state(commit):
             self._check_state(release, self._attempts[release.number])
+        for _, item, old in commit.events:
+            if isinstance(old, Service) and item.spec.name == CRON and item.release != old.release:
+                self._check_cron_job(item)
 
     def check_refusal(self, specs: list[ServiceSpec], message: str) -> None:
         """Check the refusal of a file without mistakes."""
@@ -73,6 +88,8 @@ class ReleaseRules:
     def _check_state(self, release: Release, attempt: _Attempt) -> None:
         if release.state in (State.REVERTING, State.REVERTED, State.FAILED):
             self._check_failure(release, attempt)
+        if release.state == State.REVERTING:
+            self._check_conversion(release, attempt)
         if release.state == State.SUCCEEDED:
             self._story.outcomes["required success"] += attempt.must_succeed
             if not release.options.is_restart:  # a revert that has failed for lack of room may still go on
@@ -85,6 +102,26 @@ class ReleaseRules:
         cause = release.cause
         if attempt.must_succeed and cause.code != Cause.CANCELLED and not self._faults.did_harm_since(attempt.began_at):
             self._story.fail(f"a good release that fits has failed ({cause.code})", cause.message, cause.service)
+
+    def _check_conversion(self, release: Release, attempt: _Attempt) -> None:
+        if DATABASE not in attempt.earlier:
+            return
+        service = self._world.view.service_by_name(DATABASE)
+        image = service.spec.task.container.image
+        if image == attempt.earlier[DATABASE].task.container.image:
+            return
+        is_spared = any(member.name == DATABASE and member.spared for member in release.services)
+        for task in filter(is_live, self._world.view.tasks_of_service(service.id)):
+            if task.status.is_converting and task.spec.container.image == image and not is_spared:
+                self._story.fail("a revert interrupts a conversion", label_of(task), DATABASE)
+
+    def _check_cron_job(self, job: Service) -> None:
+        release = self._world.newest_release()
+        if not has_mark(release, job) or all(member.name != MIGRATION for member in changed_services(release)):
+            return
+        migration = self._world.view.service_by_name(MIGRATION)
+        if not (has_mark(release, migration) and has_completed(self._world.view, migration)):
+            self._story.fail("a cron job gets new code before its migration", f"in release {release.number}", CRON)
 
     def _check_versions(self, release: Release, specs: dict[str, ServiceSpec]) -> None:
         rule = f"a service has the wrong version after '{release.state}'"

@@ -25,7 +25,7 @@ class Image(StrEnum):
     LARGE = "large"
     """Takes long to pull."""
     SLOW = "slow"
-    """Takes long to get ready."""
+    """Takes long to get ready. A database converts its data meanwhile."""
     MISSING = "missing"
     CRASHING = "crashing"
     NEVER_READY = "never-ready"

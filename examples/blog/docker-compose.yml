@@ -1,6 +1,7 @@
 services:
   mysql:
     image: mariadb
+    pull_policy: missing
     volumes:
       - mysql_data:/var/lib/mysql
     restart: always

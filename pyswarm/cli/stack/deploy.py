@@ -1,6 +1,9 @@
 """`stack deploy`, and its short form `deploy`."""
 
+import os
+import sys
 from collections.abc import Mapping
+from functools import partial
 
 import click
 
@@ -21,6 +24,7 @@ from pyswarm.cli.stack.flags import (
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
+from pyswarm.client.deployment.checkout import is_in_ci
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import desired_stack
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, with_cluster_settings
@@ -72,6 +76,8 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
         options = options._replace(wait=True)
     if not options.wait and given["detach"] is None:
         click.echo(_IN_BACKGROUND, err=True)
+    if sys.stdin.isatty() and sys.stderr.isatty() and not is_in_ci(os.environ):
+        options = options._replace(ask=partial(click.confirm, default=True, err=True))
     deploy_stack(client, desired, options, console)
     if not options.wait and any(map(named_volumes, desired.services)):
         print_problems_of(client, objects_of(client, "services", stack))

@@ -202,6 +202,12 @@ _OPTIONS = (
         help="Remove the stack with its volumes' data at this time after its last deployment, such as 72h. Only a new "
         "stack can get a ttl; 0 ends it.",
     ),
+    click.option(
+        "--moved-tags",
+        type=Choice(["keep", "update"]),
+        help="Under the policy safe, keep or update the image of a database or queue whose tag has moved (default: "
+        "follow its pull_policy, else ask at a terminal, else update).",
+    ),
     *_SOURCE_OPTIONS,
     click.option(
         "-d/ ",
@@ -245,6 +251,7 @@ def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
         share_data=given["share_data"],
         prune=given["prune"],
         resolve_image=given["resolve_image"],
+        moved_tags=given["moved_tags"],
         with_registry_auth=given["with_registry_auth"],
         wait=given["detach"] is False or given["timeout"] is not None or bool(given["rollback_on_failure"]),
         timeout=given["timeout"],

@@ -71,9 +71,13 @@ def _remote_checksum(url: str) -> str:
     return f"{zlib.crc32(name.encode()):08x}"
 
 
+def is_in_ci(environment: Mapping[str, str]) -> bool:
+    return any(environment.get(name, "").lower() not in ("", "0", "false") for name in _IN_CI)
+
+
 def ci_checkout(folder: Path, environment: Mapping[str, str]) -> Path | None:
     """Return the folder that the next CI job may clean; None outside CI. `folder` is the project's."""
-    if all(environment.get(name, "").lower() in ("", "0", "false") for name in _IN_CI):
+    if not is_in_ci(environment):
         return None
     workspace = next(filter(None, map(environment.get, _WORKSPACES)), "")
     return Path(workspace or _git(folder, "rev-parse", "--show-toplevel") or folder).resolve()

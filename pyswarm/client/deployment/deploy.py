@@ -10,6 +10,7 @@ from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.deploy import deploy_directly
 from pyswarm.client.deployment.direct.sending import description
 from pyswarm.client.deployment.groups import independent_groups
+from pyswarm.client.deployment.moved_tags import choose_images
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
@@ -41,6 +42,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     before, headers, hints = across_managers(
         client, lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
     )
+    choose_images(client, desired, before, headers, options, reporter)
     _warn_of_rights(desired, before, reporter)
     warn_of_overwrites(client, desired, before, options, reporter)
     tried = None

@@ -1,5 +1,6 @@
 """The choices of a deployment."""
 
+from collections.abc import Callable
 from typing import Literal, NamedTuple
 
 from core.clock import SECOND
@@ -15,6 +16,10 @@ class DeployOptions(NamedTuple):
     """The short or full names of the services to deploy; empty for all."""
     resolve_image: Literal["always", "changed", "never"] = "always"
     """When to read an image's digest from its registry."""
+    moved_tags: Literal["keep", "update"] | None = None
+    """Whether databases and queues get the newer images of their tags; None if the files or the user decide."""
+    ask: Callable[[str], bool] | None = None
+    """Asks the user a question whose default is yes; None if nobody can respond."""
     with_registry_auth: bool = False
     """Whether to send the credentials that `docker login` has saved."""
     wait: bool = False

@@ -10,6 +10,7 @@ from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack, add_ids
 from pyswarm.client.deployment.explanations import release_findings
+from pyswarm.client.deployment.moved_tags import choose_images
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
@@ -51,6 +52,8 @@ def plan_stack(
     known = [item for item in desired.services if item["Name"] in existing]
     resolved = desired.services if options.has_plans else known  # the plan depends on the platforms of new images too
     headers = prepare_services(client, resolved, existing, builds.services, options, reporter)
+    for note in choose_images(client, desired, existing, headers, options, reporter):
+        reporter.warn(note)
     tried = try_release(client, desired, headers, options, reporter, is_dry_run=True) if options.has_releases else None
     release = tried.get("Release") if tried else None
     warn_of_deployment(client, desired, existing, new_plans(tried, options), options, reporter, others=known)

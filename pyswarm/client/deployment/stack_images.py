@@ -36,7 +36,7 @@ def prepare_services(
 
     def keep(service: api.ServiceSpec) -> bool:
         known = existing.get(service["Name"])
-        return known is not None and _keep_pinned_image(known["Spec"], service)
+        return known is not None and keep_pinned_image(known["Spec"], service)
 
     def read(image: str) -> tuple[api.TaskSpec, str]:
         template: api.TaskSpec = {"ContainerSpec": {"Image": image}}
@@ -77,12 +77,13 @@ def image_of(service: api.ServiceSpec) -> str:
     return service["TaskTemplate"]["ContainerSpec"]["Image"]
 
 
-def _keep_pinned_image(current: api.ServiceSpec, desired: api.ServiceSpec) -> bool:
+def keep_pinned_image(current: api.ServiceSpec, desired: api.ServiceSpec) -> bool:
     """If the image's name has not changed, copy the image's digest and platforms to `desired`, and return True."""
     if (current.get("Labels") or {}).get(IMAGE) != desired["Labels"][IMAGE]:
         return False
     template = current["TaskTemplate"]
     desired["TaskTemplate"]["ContainerSpec"]["Image"] = template["ContainerSpec"]["Image"]
+    desired["TaskTemplate"].get("Placement", {}).pop("Platforms", None)
     if platforms := (template.get("Placement") or {}).get("Platforms"):
         desired["TaskTemplate"].setdefault("Placement", {})["Platforms"] = platforms
     return True

@@ -7,7 +7,9 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from core.known_software import EARLY_PORTS
 from core.model import Protocol
+from core.settings.ready import plain_address
 
 _LISTENING = {Protocol.TCP: "0A", Protocol.UDP: "07"}
 """The states of sockets that accept new clients."""
@@ -28,6 +30,12 @@ def listeners_of(pid: int, protocol: Protocol = Protocol.TCP) -> list[Listener] 
     except OSError:
         return None
     return [item for table in tables for item in listeners(table, protocol)] if tables else None
+
+
+def is_open_to_clients(pid: int) -> bool:
+    """Return whether the process's network has a TCP port for other hosts, apart from those of a server's setup."""
+    sockets = listeners_of(pid) or ()
+    return any(port not in EARLY_PORTS and not plain_address(address).is_loopback for address, port in sockets)
 
 
 def listeners(table: str, protocol: Protocol = Protocol.TCP) -> Iterator[Listener]:

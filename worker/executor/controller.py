@@ -43,6 +43,7 @@ from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
+from worker.executor.start_writes import reporting_writes
 from worker.executor.templates import Templates
 from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.executor.user_ids import user_id_of
@@ -102,6 +103,7 @@ class ContainerController:
         self._was_interrupted = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
         self.on_health: Callable[[str], None] = lambda error: None
+        self.on_write: Callable[[bool], None] = lambda is_converting: None
         self._is_member = settings_of(task.spec).quorum > 0
         if not is_final(task.status.state):
             shared.image_files.register(task, self._templates.task)
@@ -147,14 +149,20 @@ class ContainerController:
         container = await self._running()
         if is_router(self._task):
             await self._wait_for_routes(container)
-        if self._options.post_start:
-            await self._post_start(container)
-        with self._volumes_watched(container):
-            await self._while_healthy(container, container.healthy, container.ended)
-            if (check := self._readiness_check()) is not None:
-                await self._wait_until_ready(container, check)
+        unnamed = await self._shared.unnamed.folders_of(self._task, container) if self._shared.unnamed else {}
+        status, volumes = self._observed.container, self._shared.backend.volumes
+        async with reporting_writes(self._task, status, volumes, self.on_write, list(unnamed.values())):
+            with self._volumes_watched(container):
+                await self._until_serving(container)
         await self._find_hidden_files()
         await self._check(container)
+
+    async def _until_serving(self, container: Container) -> None:
+        if self._options.post_start:
+            await self._post_start(container)
+        await self._while_healthy(container, container.healthy, container.ended)
+        if (check := self._readiness_check()) is not None:
+            await self._wait_until_ready(container, check)
 
     async def started(self) -> None:
         await self._started.wait()

@@ -7,11 +7,10 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, NamedTuple
 
 from core.clock import SECOND
-from core.known_software import EARLY_PORTS, is_store
+from core.known_software import is_store
 from core.model import HealthCheck, TaskSpec
-from core.settings.ready import plain_address
 from core.settings.service import settings_of
-from worker.listeners import listeners_of
+from worker.listeners import is_open_to_clients
 
 EARLY_INTERVAL = SECOND
 """With the label of the start period, the longest time (ns) between checks until the task has been healthy."""
@@ -36,7 +35,7 @@ class EarlyPlan(NamedTuple):
             await asyncio.sleep(self.interval / SECOND)
             if is_decided():
                 return
-            if not self.needs_port or await asyncio.to_thread(_accepts_clients, pid):
+            if not self.needs_port or await asyncio.to_thread(is_open_to_clients, pid):
                 yield
 
 
@@ -89,8 +88,3 @@ def _may_set_up_data(spec: TaskSpec, image_config: Mapping[str, Any]) -> bool:
     exposed = (text.partition("/")[0] for text in image_config.get("ExposedPorts") or ())
     ports = {int(port) for port in exposed if port.isdecimal()} | (settings_of(spec).ready.ports or set())
     return is_store(spec.container.image, ports) or bool(ports and image_config.get("Volumes"))
-
-
-def _accepts_clients(pid: int) -> bool:
-    listeners = listeners_of(pid) or ()
-    return any(port not in EARLY_PORTS and not plain_address(address).is_loopback for address, port in listeners)

@@ -65,7 +65,7 @@ class UnnamedVolumes:
 
     async def before_start(self, task: Task, container: Container) -> None:
         """Give the new container the data of the slot's last task, unless that task still runs."""
-        folders = await self._folders_of(task, container)
+        folders = await self.folders_of(task, container)
         if not folders:
             return
         for other in [other for other in self._tasks.values() if _is_same_slot(other, task) and other.id != task.id]:
@@ -93,7 +93,7 @@ class UnnamedVolumes:
         """Set the task's written volumes aside. `container` is None if it does not exist."""
         async with self._storage.lock(f"unnamed volumes of {task.id}"):
             with _retried():
-                for target, folder in (await self._folders_of(task, container)).items():
+                for target, folder in (await self.folders_of(task, container)).items():
                     volume = await self._with_data(task, container, target, folder)
                     await self._storage.change(partial(self._set_aside, task, folder, volume))
             self._tasks.pop(task.id, None)
@@ -111,7 +111,7 @@ class UnnamedVolumes:
     async def _report(self, task: Task, container: Container) -> bool:
         """Report the volumes with data, and return whether all are written."""
         are_written = True
-        for target, folder in (await self._folders_of(task, container)).items():
+        for target, folder in (await self.folders_of(task, container)).items():
             volume = await self._with_data(task, container, target, folder)
             if volume is None and is_store(task.spec.container.image, settings_of(task.spec).ready.ports or ()):
                 volume = _described(task, target)
@@ -120,7 +120,7 @@ class UnnamedVolumes:
             are_written &= volume is not None and volume.is_written
         return are_written
 
-    async def _folders_of(self, task: Task, container: Container | None) -> Mapping[str, Path]:
+    async def folders_of(self, task: Task, container: Container | None) -> Mapping[str, Path]:
         if task.id in self._tasks and task.id not in self._found and container is not None:
             self._found[task.id] = await self._containers.unnamed_folders(container)
         folders = self._found[task.id].by_target if task.id in self._found else {}

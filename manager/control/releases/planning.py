@@ -12,14 +12,14 @@ from core.model import DependencyCondition, Release, ReleasedService, ReleaseReq
 from core.model.releases import ReleaseOptions
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
-from core.settings.releases import ACTIVE, Action, Revert, State
+from core.settings.releases import ACTIVE, FOR_DATA, Action, Revert, Spared, State
 from core.settings.service import settings_of, with_kept_replicas
 from manager.control.networks import with_network_ids
 from manager.control.releases.backups import planned_backups
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
 from manager.control.releases.removals import with_removal_times
-from manager.control.releases.restarts import restarted_specs
+from manager.control.releases.restarts import restarted_specs, stays_off
 from manager.control.releases.update_plan.plan import with_plans
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
@@ -189,7 +189,7 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
     if is_one_shot:
         is_due = spec.mode.is_job or not has_completed(view, service)
     else:
-        is_due = state_of(service) in HALTED or has_unfinished_revert(service)
+        is_due = state_of(service) in HALTED or has_unfinished_revert(service) or stays_off(view, service)
     lacks_schedule = service.cron is None and bool(settings_of(spec).cron)  # an earlier version has stored it
     return Action.RUN if is_named and (is_due or service.halted or lacks_schedule) else Action.KEEP
 
@@ -221,12 +221,17 @@ def _counts_as_good(release: Release) -> bool:
 
 
 def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
-    """Return the earlier specs of a release that has not reached a good state, except for what users have changed."""
+    """Return the earlier specs of a release that has not reached a good state, except for what users have changed.
+
+    Under `safe`, a version that has stayed because of its data is the one to which later reverts return.
+    """
     if _counts_as_good(last) or last.state == State.REVERTED:
         return {}
+    staying = (*FOR_DATA, Spared.NEEDED) if last.watch is not None else ()
     return {
         member.name: unpacked(last.specs).earlier.get(member.name)
         for member in changed_services(last)
+        if member.spared not in staying
         if (services[member.name].release is not None if member.name in services else member.action == Action.REMOVE)
     }
 

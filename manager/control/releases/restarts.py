@@ -11,7 +11,7 @@ from manager.control.releases.one_shots import ran_to_completion
 from manager.queries.clients import is_switching
 from manager.queries.releases import active_release, count_of
 from manager.queries.sidecars import main_of
-from manager.queries.tasks import is_live
+from manager.queries.tasks import is_live, is_wanted, newest
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
 
@@ -30,13 +30,22 @@ def restarted_specs(
         if request.restarted and obstacle:
             raise FailedPrecondition(f"cannot restart {name}: {obstacle}")
         # A service that has failed for good may be a migration that no other one awaits.
-        has_tasks = any(map(is_live, view.tasks_of_service(service.id)))
+        has_tasks = any(map(is_live, view.tasks_of_service(service.id))) or stays_off(view, service)
         if request.restarted or (has_tasks and not obstacle):
             task = service.spec.task
             specs[name] = replace(service.spec, task=replace(task, force_update=task.force_update + 1))
     if not specs:
         raise FailedPrecondition(f"no service of {request.stack} runs all the time: see `pyswarm ps {request.stack}`")
     return specs
+
+
+def stays_off(view: View, service: Service) -> bool:
+    """Return whether the service was interrupted, as by a reboot, and its restart policy has not started it again."""
+    tasks = view.tasks_of_service(service.id)
+    if any(map(is_wanted, tasks)):
+        return False
+    last = newest(tasks)
+    return last is not None and last.status.was_interrupted
 
 
 def _check_request(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> None:

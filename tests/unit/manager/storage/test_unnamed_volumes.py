@@ -23,7 +23,8 @@ from core.model import (
 )
 from core.settings import ready
 from core.settings.hazards import HazardCode
-from core.settings.releases import Method
+from core.settings.releases import Method, State
+from manager.diagnosis import Severity, of_service
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.storage.volumes import commands
@@ -182,3 +183,12 @@ def test_on_failure_restarts_an_interrupted_server_without_using_attempts():
     assert site.serving("web")
     end_with_0(site, was_interrupted=False)
     assert site.wanted("web") == []
+
+
+def test_interrupted_server_without_restarts_is_an_error_until_the_next_deployment_starts_it():
+    spec = with_task(blog(), restart=RestartPolicy(RestartCondition.NONE))
+    site, _ = deployed(spec)
+    end_with_0(site, was_interrupted=True)
+    assert Severity.ERROR in [item.severity for item in of_service(site.store, site.named("web"), site.now)]
+    assert site.deploy(spec).state == State.SUCCEEDED
+    assert site.serving("web")

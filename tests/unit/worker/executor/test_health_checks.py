@@ -5,7 +5,6 @@ import pytest
 from core.clock import SECOND
 from core.model import ContainerSpec, HealthCheck, TaskSpec
 from core.settings.ready import START_PERIOD
-from worker.executor import health_checks
 from worker.executor.docker.health import start_config
 from worker.executor.health_checks import EarlyPlan, early_plan, effective_check
 
@@ -52,7 +51,7 @@ def test_server_with_data_gets_no_further_checks_before_it_listens(name, image, 
 
 async def test_temporary_server_and_port_mapper_cause_no_early_check(monkeypatch):
     phases = [[], [("127.0.0.1", 5432)], [("::", 4369), ("::", 25672)], [("::", 5672)]]
-    monkeypatch.setattr(health_checks, "listeners_of", lambda pid: phases.pop(0))
+    monkeypatch.setattr("worker.listeners.listeners_of", lambda pid: phases.pop(0))
     turns = EarlyPlan(interval=1, needs_port=True).turns(1, lambda: not phases)
     assert [len(phases) async for _ in turns] == [0]
 

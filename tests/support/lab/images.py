@@ -1,5 +1,6 @@
 """Puts the images of the examples into the engines of the lab's hosts."""
 
+import os
 import subprocess
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -43,7 +44,8 @@ def import_flags(image: str) -> list[str]:
 
 def _load(host: Host, image: str) -> None:
     if not host.native:
-        host.run(BUILD, image, timeout=400)
+        cache = os.environ.get("PYSWARM_IMAGES", "")
+        host.run("env", f"PYSWARM_IMAGES={cache}", BUILD, image, timeout=400)
         return
     podman, (archive,) = host.image_program(), build_images(image)
     host.run(*podman, "import", *import_flags(image), archive, full_name(image), timeout=400)

@@ -9,6 +9,7 @@ foreach (['HOST' => 'mysql', 'USER' => 'wordpress', 'PASSWORD' => '', 'NAME' => 
     define("DB_$name", setting("DB_$name", $default));
 }
 $table_prefix = setting('TABLE_PREFIX', 'wp_');
+define('WP_CONTENT_DIR', '/var/www/html/wp-content');
 define('WP_DEBUG', (bool) setting('DEBUG'));
 // If no keys are set, WordPress stores new keys in the database, so that all replicas accept the same login.
 foreach (['AUTH', 'SECURE_AUTH', 'LOGGED_IN', 'NONCE'] as $name) {

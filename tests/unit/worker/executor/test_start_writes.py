@@ -68,7 +68,7 @@ def test_search_ends_at_its_limit(data: Path, monkeypatch):
 
 async def test_task_converts_from_its_write_until_it_listens(data: Path, tmp_path: Path, container, monkeypatch):
     sockets = [("127.0.0.11", 40000), ("0.0.0.0", 4369)]
-    monkeypatch.setattr(start_writes, "listeners_of", lambda pid: sockets)
+    monkeypatch.setattr("worker.listeners.listeners_of", lambda pid: sockets)
     monkeypatch.setattr(start_writes, "_FIRST_PAUSE", 0.01)
     reports = []
     async with reporting_writes(TASK, container, volumes_in(tmp_path), reports.append):

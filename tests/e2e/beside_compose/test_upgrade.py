@@ -1,0 +1,40 @@
+"""Programs that version 0.5.0 has deployed keep their data, which depends on a host name or is in an unnamed volume."""
+
+from pathlib import Path
+
+import pytest
+
+from core.levels import LEVEL
+from tests.e2e.beside_compose.events import Event, cause
+from tests.e2e.beside_compose.programs import RABBITMQ, WORDPRESS, Program
+from tests.e2e.beside_compose.sides import Pyswarm, let_node_report
+from tests.e2e.upgrades.installations import upgrade
+from tests.support.lab.cluster import new_hosts
+from tests.support.servers.versions import PROJECT, RELEASE_0_5, unpack
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+
+
+@pytest.mark.parametrize("program", [RABBITMQ, WORDPRESS], ids=str)
+def test_data_from_0_5_survives_the_upgrade_and_a_reboot(tmp_path: Path, program: Program) -> None:
+    source = unpack(RELEASE_0_5, tmp_path / "released")
+    with new_hosts(managers=1, workers=0) as cluster:
+        side = Pyswarm(cluster, tmp_path, source)
+        program.install(side)
+        assert cause(Event.FIRST_START, side)
+        for store in program.stores:
+            store.add(side, "before_upgrade")
+        containers = side.engine.running()
+
+        upgrade(cluster, "m1")
+        side.source = PROJECT
+        wait_for("the feature level is new", lambda: cluster.api("m1").get("/swarm")["FeatureLevel"] == LEVEL)
+        let_node_report()
+        assert side.engine.running() == containers
+
+        # The reboot comes first, because the data must be safe without a deployment by this version.
+        for event in (Event.REBOOT, Event.NEW_VARIABLE):
+            assert cause(event, side)
+            for store in program.stores:
+                assert store.has(side, "before_upgrade"), f"the {store.name} are gone after: {event}"

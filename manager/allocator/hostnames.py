@@ -9,7 +9,7 @@ from core.settings.socket_mounts import is_engine_socket
 from manager.queries.bindings import bindings_of
 from manager.queries.data import data_mounts
 from manager.queries.tasks import awaits_stop_of, is_live, neighbours
-from manager.queries.unnamed import data_for
+from manager.queries.unnamed import unnamed_data_of
 from manager.queries.update_order import is_safe
 from manager.state.store import PENDING, View
 
@@ -34,7 +34,9 @@ def hostname_for(view: View, task: Task) -> str:
 
 def _has_own_data(view: View, service: Service, task: Task) -> bool:
     mounts = data_mounts(view, service, task.slot or 1)
-    return any(mount.writes and not mount.allows_writers for mount in mounts) or data_for(view, task) is not None
+    if any(mount.writes and not mount.allows_writers for mount in mounts):
+        return True
+    return any(data.volume.slot == task.slot for data in unnamed_data_of(view, service.id))
 
 
 def _may_be_named(task: Task) -> bool:

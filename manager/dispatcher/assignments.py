@@ -1,7 +1,6 @@
 """Creates the messages that assign tasks, secrets and configs to a node."""
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
 from functools import lru_cache
 
 from core.codec import encode, pack_tasks
@@ -154,7 +153,7 @@ class NodeAssignments:
             kind=pb.Assignments.COMPLETE if first else pb.Assignments.INCREMENTAL,
             applies_to=self._sequence - 1,
             results_in=self._sequence,
-            tasks=pack_tasks(confined(view, _with_hostname(task)) for task in changed),
+            tasks=pack_tasks(confined(view, task) for task in changed),
             removed=removed,
             released=released,
             connected=connected,
@@ -168,11 +167,3 @@ class NodeAssignments:
 def _drain_timeouts(view: View, stopping: Iterable[Task]) -> dict[str, int]:
     timeouts = {task.id: drain_timeout_of(view, task) for task in stopping if task.status.state is TaskState.RUNNING}
     return {task_id: timeout for task_id, timeout in timeouts.items() if timeout}
-
-
-def _with_hostname(task: Task) -> Task:
-    """Return the task with its host name in the spec, where nodes of any version find it."""
-    if not task.hostname:
-        return task
-    container = replace(task.spec.container, hostname=task.hostname)
-    return replace(task, spec=replace(task.spec, container=container))

@@ -11,7 +11,7 @@ from core.settings.service import settings_of
 from manager.hazards.departures import reasons_to_leave
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
 from manager.hazards.services import mount_targets, restarted_services, running_tasks
-from manager.queries.nodes import hostname_of
+from manager.queries.nodes import hostname_of, level_of_node
 from manager.queries.sidecars import is_sidecar, tasks_beside
 from manager.queries.tasks import replicas_of, satisfies
 from manager.queries.unnamed import UnnamedData, is_hidden_by, passes_to, used_data_of
@@ -106,6 +106,5 @@ def _deleted_with(view: View, service: Service, new_spec: ServiceSpec) -> Iterat
 
 def _keeps_data(view: View, task: Task) -> bool:
     """Return whether the task's node keeps and reports the data of its unnamed volumes."""
-    node = view.node(task.node_id)
-    level = node.description.level if node is not None and node.description is not None else 0
+    level = level_of_node(view.node(task.node_id))
     return min(level, level_of(view)) >= LEVEL_0_6 and settings_of(task.spec).has_safe_defaults

@@ -6,10 +6,11 @@ from functools import partial
 from itertools import islice
 
 from core.clock import SECOND
+from core.levels import LEVEL_0_6
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.members import taken_nodes
-from manager.queries.nodes import node_changed
+from manager.queries.nodes import level_of_node, node_changed
 from manager.queries.pressure import may_be_node_fault
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import NEVER_PLACED
@@ -454,4 +455,5 @@ def _assign(
         status=TaskStatus(now, TaskState.ASSIGNED, message),
         generic=info.assign_generic_resources(wanted.generic) if wanted.generic else (),
         volumes=claims,
+        hostname=task.hostname if task.hostname and level_of_node(info.node) >= LEVEL_0_6 else "",
     )

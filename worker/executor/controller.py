@@ -41,13 +41,14 @@ from worker.executor.machine import Observed, is_final
 from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
-from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
+from worker.executor.sharing import as_sidecar, has_volumes, with_hostname, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.start_writes import reporting_writes
 from worker.executor.templates import Templates
 from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.executor.user_ids import user_id_of
 from worker.network import Attachment, Networks
+from worker.project_files.empty_folders import give_to_user, new_folders_of
 from worker.router import container as router
 from worker.router.proxy import Proxy
 from worker.task_errors import ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
@@ -458,6 +459,7 @@ class ContainerController:
             if (project := self._project()) and (container := await self._find()):
                 find_user = partial(user_id_of, self._containers, container)
                 await project.before_start(self._task, await self._containers.root(), find_user)
+            await self._give_new_folders_to_user()
             await self._run_change(self._start)
         finally:
             if self._change is None or self._change.done():
@@ -465,8 +467,18 @@ class ContainerController:
             else:  # this call was cancelled, but the backend still starts the container
                 self._change.add_done_callback(lambda _: release())
 
+    async def _give_new_folders_to_user(self) -> None:
+        if not (self._task.is_safe and has_binds(self._task)):
+            return
+        folders = await asyncio.to_thread(new_folders_of, self._task)
+        if folders and (container := await self._find()):
+            root, _ = await self._containers.root()
+            owner = root + await user_id_of(self._containers, container)
+            await asyncio.to_thread(give_to_user, folders, owner)
+
     async def _create(self, task: Task) -> None:
         shared = self._shared
+        task = with_hostname(task)
         if shared.sockets is not None:
             task = await shared.sockets.replace(task)
         if is_router(task):

@@ -35,6 +35,11 @@ def with_shareable_ipc(task: Task) -> Task:
     return _with_container(task, replace(container, run_options=replace(options, ipc=SHAREABLE)))
 
 
+def with_hostname(task: Task) -> Task:
+    """Return the task with the host name of its data in its spec."""
+    return _with_container(task, replace(task.spec.container, hostname=task.hostname)) if task.hostname else task
+
+
 def as_sidecar(task: Task) -> Task:
     """Return the task without `init` if it shares the pid namespace, which has its first process already."""
     return _with_container(task, replace(task.spec.container, init=False)) if shares(task, PID) else task

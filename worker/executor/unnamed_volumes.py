@@ -23,8 +23,9 @@ from core.known_software import SCRATCH_FOLDERS, is_store
 from core.logs import logger
 from core.model import Task, UnnamedVolume
 from core.settings.service import settings_of
-from worker.executor.containers import Container, Containers, UnnamedFolders
+from worker.executor.containers import Container, ContainerGone, Containers, UnnamedFolders
 from worker.executor.machine import is_final
+from worker.executor.pulls import ignore_error
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.disk import Disk
 from worker.volumes.interfaces import VolumeError
@@ -57,7 +58,7 @@ class UnnamedVolumes:
         self._tasks: dict[str, Task] = {}
         """The tasks whose volumes have not been set aside."""
         self._found: dict[str, UnnamedFolders] = {}
-        self._image_files: dict[tuple[str, str], bool] = {}
+        self._image_files: dict[tuple[str, str], asyncio.Task[bool]] = {}
 
     def register(self, task: Task) -> None:
         if settings_of(task.spec).has_safe_defaults and task.job_iteration is None:
@@ -133,7 +134,11 @@ class UnnamedVolumes:
         found = self._found.get(task.id)
         if found is None or not await asyncio.to_thread(has_files, folder):
             return None
-        has_image_files = await self._has_image_files(container, found.image_id, target)
+        try:
+            has_image_files = await self._has_image_files(container, found.image_id, target)
+        except TaskError as error:  # a user has removed the container or its image
+            log.warning("cannot read a folder of an image", folder=target, error=str(error))
+            has_image_files = True
         # The image's files keep their times, which are before the container's creation.
         since = found.created_at if has_image_files and not _was_passed_on(folder) else None
         if not await asyncio.to_thread(has_files, folder, since):
@@ -154,10 +159,15 @@ class UnnamedVolumes:
         return None
 
     async def _has_image_files(self, container: Container | None, image_id: str, target: str) -> bool:
+        """Read each folder of an image once, and to its end even if the caller is cancelled. Raises TaskError."""
         key = image_id, target
-        if key not in self._image_files and container is not None:
-            self._image_files[key] = await self._read_image(container, target)
-        return self._image_files.get(key, False)
+        reading = self._image_files.get(key)
+        if reading is None or (reading.done() and reading.exception()):
+            if container is None:
+                raise ContainerGone
+            reading = self._image_files[key] = asyncio.create_task(self._read_image(container, target))
+            reading.add_done_callback(ignore_error)
+        return await asyncio.shield(reading)
 
     async def _read_image(self, container: Container, target: str) -> bool:
         """Return whether the image has a file with content in the folder. Empty ones are only placeholders."""
@@ -169,13 +179,9 @@ class UnnamedVolumes:
                 raise _HasFiles
 
         try:
-            async with self._storage.lock(f"image of {container.id}"):
-                await self._containers.pack_image_folder(container, target, write)
+            await self._containers.pack_image_folder(container, target, write)
         except _HasFiles:
             return True
-        except TaskError as error:  # as after the image's removal; then all files count as data
-            log.warning("cannot read a folder of an image", folder=target, error=str(error))
-            return False
         archive.write(bytes(2 * tarfile.BLOCKSIZE))  # without the folder, this end mark is the whole archive
         archive.seek(0)
         with tarfile.open(fileobj=archive) as members:

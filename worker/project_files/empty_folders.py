@@ -2,9 +2,12 @@
 
 import os
 import stat
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
-from core.settings.paths import PLACEHOLDERS
+from core.model import MountType, Task
+from core.settings.paths import PLACEHOLDERS, PREFIX, parse_options
 from worker.project_files.subpaths import opened
 
 
@@ -26,6 +29,26 @@ def give_access(data: Path, subpath: str, root: tuple[int, int], user_id: int) -
             os.chown(folder, owner, -1)
         else:
             folder.chmod(stat.S_IMODE(status.st_mode) | stat.S_IRWXG | stat.S_IRWXO)
+
+
+def new_folders_of(task: Task) -> list[Path]:
+    """Return the project's unused folders of root that the task mounts from its node, for writing. Raises nothing."""
+    folders = []
+    for mount in task.spec.container.mounts:
+        options = parse_options(task.spec.service_labels.get(PREFIX + mount.source, ""))
+        if mount.type is not MountType.BIND or mount.read_only or not options.in_project:
+            continue
+        folder = Path(mount.source)
+        with suppress(OSError):
+            if folder.resolve() == folder and folder.stat().st_uid == 0 and _is_unused(folder):
+                folders.append(folder)
+    return folders
+
+
+def give_to_user(folders: Iterable[Path], owner: int) -> None:
+    for folder in folders:
+        with suppress(OSError):  # as on a network's filesystem; the program reports it if it cannot write
+            os.lchown(folder, owner, -1)
 
 
 def _is_unused(path: Path) -> bool:

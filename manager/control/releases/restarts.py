@@ -5,9 +5,11 @@ from dataclasses import replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.levels import LEVEL_0_5
-from core.model import Release, ReleaseRequest, Service, ServiceSpec
+from core.model import Release, ReleaseRequest, Service, ServiceSpec, TaskState
 from core.settings.releases import State
+from core.settings.service import settings_of
 from manager.control.releases.one_shots import ran_to_completion
+from manager.diagnosis.remedies import has_failed
 from manager.queries.clients import is_switching
 from manager.queries.releases import active_release, count_of
 from manager.queries.sidecars import main_of
@@ -30,7 +32,7 @@ def restarted_specs(
         if request.restarted and obstacle:
             raise FailedPrecondition(f"cannot restart {name}: {obstacle}")
         # A service that has failed for good may be a migration that no other one awaits.
-        has_tasks = any(map(is_live, view.tasks_of_service(service.id))) or stays_off(view, service)
+        has_tasks = any(map(is_live, view.tasks_of_service(service.id)))
         if request.restarted or (has_tasks and not obstacle):
             task = service.spec.task
             specs[name] = replace(service.spec, task=replace(task, force_update=task.force_update + 1))
@@ -40,12 +42,12 @@ def restarted_specs(
 
 
 def stays_off(view: View, service: Service) -> bool:
-    """Return whether the service was interrupted, as by a reboot, and its restart policy has not started it again."""
-    tasks = view.tasks_of_service(service.id)
-    if any(map(is_wanted, tasks)):
+    """Return whether the service has crashed or was interrupted under `safe`, and its restart policy leaves it off."""
+    tasks = list(view.tasks_of_service(service.id))
+    if any(map(is_wanted, tasks)) or not settings_of(service.spec).has_safe_defaults:
         return False
     last = newest(tasks)
-    return last is not None and last.status.was_interrupted
+    return last is not None and last.desired_state is TaskState.SHUTDOWN and has_failed(last)
 
 
 def _check_request(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> None:

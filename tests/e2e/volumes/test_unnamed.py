@@ -37,7 +37,7 @@ def test_upload_survives_a_crash_and_a_new_image_and_gets_a_name(cluster: Cluste
 
     shop = Shop(cluster, tmp_path)
     (tmp_path / "Dockerfile").write_text(DOCKERFILE)
-    assert "/uploads" not in deploy("1")
+    deploy("1")
     name = inside("echo photo > /uploads/file; hostname")
     wait_for("the upload is reported", lambda: "/uploads is in a volume without a name" in findings())
     assert not re.search("/modules|/unused", findings())

@@ -79,7 +79,7 @@ class UnnamedVolumes:
         with _retried():
             for target, folder in folders.items():
                 if not _was_passed_on(folder) and (copy := await self._copy_for(task, container, target)):
-                    await self._storage.change(partial(self._give, folder, copy))
+                    await self._storage.change(partial(_give, folder, copy))
 
     @contextmanager
     def watched(self, task: Task, container: Container) -> Iterator[None]:
@@ -96,7 +96,7 @@ class UnnamedVolumes:
             with _retried():
                 for target, folder in (await self.folders_of(task, container)).items():
                     volume = await self._with_data(task, container, target, folder)
-                    await self._storage.change(partial(self._set_aside, task, folder, volume))
+                    await self._storage.change(partial(_set_aside, task, folder, volume))
             self._tasks.pop(task.id, None)
             self._found.pop(task.id, None)
 
@@ -116,8 +116,8 @@ class UnnamedVolumes:
             volume = await self._with_data(task, container, target, folder)
             if volume is None and is_store(task.spec.container.image, settings_of(task.spec).ready.ports or ()):
                 volume = _described(task, target)
-            if volume is not None and volume != self._storage.unnamed.get(folder):
-                await self._storage.change(partial(self._note, folder, volume))
+            if volume is not None and volume != (await self._storage.on_disk(Disk.unnamed)).get(folder):
+                await self._storage.change(partial(Disk.note_unnamed, data=folder, volume=volume))
             are_written &= volume is not None and volume.is_written
         return are_written
 
@@ -187,24 +187,22 @@ class UnnamedVolumes:
         with tarfile.open(fileobj=archive) as members:
             return any(member.size for member in members)
 
-    def _note(self, folder: Path, volume: UnnamedVolume, disk: Disk) -> None:
-        self._storage.unnamed[folder] = volume
 
-    def _give(self, folder: Path, copy: Copy, disk: Disk) -> None:
-        assert copy.unnamed is not None
-        folder.parent.mkdir(parents=True, exist_ok=True)
-        inode = disk.copy_data(copy.name, copy.id).stat().st_ino
-        replace_private_file(folder.with_suffix(_PASSED_ON), str(inode).encode())
-        disk.give_to(folder, copy)
-        self._storage.unnamed[folder] = copy.unnamed
+def _give(folder: Path, copy: Copy, disk: Disk) -> None:
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    inode = disk.copy_data(copy.name, copy.id).stat().st_ino
+    replace_private_file(folder.with_suffix(_PASSED_ON), str(inode).encode())
+    disk.give_to(folder, copy)
+    disk.note_unnamed(folder, copy.unnamed)
 
-    def _set_aside(self, task: Task, folder: Path, volume: UnnamedVolume | None, disk: Disk) -> None:
-        if volume is not None:
-            now = time.time_ns()
-            at = task.status.timestamp if is_final(task.status.state) else now  # an earlier daemon has seen its end
-            copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=now + KEEP_TIME, unnamed=volume)
-            disk.take_from(folder, copy)
-        self._storage.unnamed.pop(folder, None)
+
+def _set_aside(task: Task, folder: Path, volume: UnnamedVolume | None, disk: Disk) -> None:
+    if volume is not None:
+        now = time.time_ns()
+        at = task.status.timestamp if is_final(task.status.state) else now  # an earlier daemon has seen its end
+        copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=now + KEEP_TIME, unnamed=volume)
+        disk.take_from(folder, copy)
+    disk.note_unnamed(folder, None)
 
 
 def _was_passed_on(folder: Path) -> bool:

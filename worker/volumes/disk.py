@@ -7,6 +7,7 @@
     pyswarm-copies/NAME/ID/data/   a copy, described by copy.json beside it
     pyswarm-copies/.removed.json   the volumes that users have removed
     pyswarm-copies/.replace.json   the copies that are being replaced together
+    pyswarm-copies/.unnamed.json   the unnamed volumes in which tasks have data
     pyswarm-copies/.trash/         folders that wait for their deletion
 
 Data is only renamed, never copied. After a crash between two steps, the next read completes or undoes the change.
@@ -59,6 +60,7 @@ class Disk:
         self._copies = inside if is_mount or inside.exists() else self._volumes.parent / COPIES
         self._removed = self._copies / ".removed.json"
         self._replacing = self._copies / ".replace.json"
+        self._unnamed = self._copies / ".unnamed.json"
         self._trash = self._copies / ".trash"
 
     def data(self, name: str) -> Path:
@@ -114,6 +116,20 @@ class Disk:
         _rename(folder / _COPY_DATA, self.data(name))
         self._write_marker(name, marker._asdict())
         self.discard(owner, copy_id)
+
+    def unnamed(self) -> dict[Path, UnnamedVolume]:
+        """Return the unnamed volumes that tasks use, by their data folders. They are known right after a boot."""
+        stored = _read(self._unnamed)
+        return {Path(data): _as_unnamed(fields) for data, fields in stored.items() if os.path.isdir(data)}
+
+    def note_unnamed(self, data: Path, volume: UnnamedVolume | None) -> None:
+        """Record that a task uses the volume with this data folder; with None, that it does not."""
+        known = self.unnamed()
+        if known.get(data) == volume:
+            return
+        changed = known | {data: volume}
+        self._make_copies_folder()
+        _write(self._unnamed, {str(folder): asdict(item) for folder, item in changed.items() if item})
 
     def take_from(self, data: Path, copy: Copy) -> None:
         """Make the data folder of an unnamed volume the `copy`. Leave an empty folder, which the engine expects."""
@@ -245,7 +261,8 @@ class Disk:
         match fields:
             case {"kind": int(kind), "is_complete": bool(is_complete), "at": int(at), "expires_at": int(expires_at)}:
                 known_kind = next((each for each in CopyKind if each == kind), CopyKind.SET_ASIDE)
-                copy = Copy(name, copy_id, known_kind, is_complete, at, expires_at, _unnamed(fields))
+                unnamed = _as_unnamed(fields["unnamed"]) if fields.get("unnamed") else None
+                copy = Copy(name, copy_id, known_kind, is_complete, at, expires_at, unnamed)
             case _:
                 copy = Copy(name, copy_id)  # data of unknown origin never expires
         if copy.is_complete and not os.path.lexists(folder / _COPY_DATA):
@@ -304,11 +321,8 @@ class Disk:
         sync_folder(self._volumes)  # the engine does not sync the folder that it has created
 
 
-def _unnamed(fields: Mapping[str, Any]) -> UnnamedVolume | None:
-    stored = fields.get("unnamed")
-    if not isinstance(stored, dict):
-        return None
-    return UnnamedVolume(**{key: stored.get(key, default) for key, default in asdict(UnnamedVolume()).items()})
+def _as_unnamed(fields: Mapping[str, Any]) -> UnnamedVolume:
+    return UnnamedVolume(**{key: fields.get(key, default) for key, default in asdict(UnnamedVolume()).items()})
 
 
 def _checked(name: str) -> str:

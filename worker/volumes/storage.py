@@ -48,8 +48,6 @@ class LocalStorage:
         self._puller = puller
         self.on_change: Callable[[], None] = lambda: None
         """Called after a job has changed a copy."""
-        self.unnamed: dict[Path, UnnamedVolume] = {}
-        """The unnamed volumes with data, by their folders. Change it only in `change`, together with the copies."""
         self._clock = clock
         self._disks: dict[VolumesFolder, Disk] = {}
         # With one thread, a change finishes before the next one begins, even if its caller is cancelled.
@@ -160,7 +158,7 @@ class LocalStorage:
                 for volume in listed
             }
             return Inventory(
-                volumes, disk.copies(), disk.removed(), bool(disk.trash()), disk, tuple(self.unnamed.values())
+                volumes, disk.copies(), disk.removed(), bool(disk.trash()), disk, tuple(disk.unnamed().values())
             )
 
         return await self.on_disk(read)

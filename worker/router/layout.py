@@ -157,14 +157,22 @@ def _peer_servers(peers: Sequence[str]) -> dict[str, Server]:
 def before_map_change(old: Layout, new: Layout) -> Layout:
     """Return the layout between `old` and `new` that HAProxy needs when it gets the new map.
 
-    Backends without servers and fallbacks already have their new servers. The others keep their old ones, so a route's
-    fallback works from the first request that the new version gets.
+    Backends without servers and fallbacks already have their new servers. So do those that take back the tasks of a
+    fallback that ends. The others keep their old ones. So the old version's assets are available at each moment.
     """
-    fallbacks = {number for (service_id, _), number in new.backends.items() if service_id == FALLBACK}
-    waiting = {number for number, _ in old.servers} - fallbacks
+    ended = _fallbacks_of(old) - _fallbacks_of(new)
+    returning = {task_of(name) for number, name in old.servers if number in ended}
+    taking_back = {number for number, name in new.servers if task_of(name) in returning}
+    waiting = {number for number, _ in old.servers} - _fallbacks_of(new) - taking_back
     kept = {key: server for key, server in old.servers.items() if key[0] in waiting}
     changed = {key: server for key, server in new.servers.items() if key[0] not in waiting}
     return replace(new, servers=kept | changed)
+
+
+def _fallbacks_of(layout: Layout) -> set[int]:
+    """Return the fallbacks with servers. A backend keeps its number after its end."""
+    numbers = {number for (service_id, _), number in layout.backends.items() if service_id == FALLBACK}
+    return {number for number, _ in layout.servers if number in numbers}
 
 
 def task_of(server_name: str) -> str:

@@ -144,3 +144,11 @@ def test_fallback_has_the_old_tasks_before_the_new_ones_get_requests():
     between = before_map_change(before, after)
     assert [(number, task_of(name)) for number, name in between.servers] == [(0, "old"), (1, "old")]
     assert [(number, task_of(name)) for number, name in after.servers] == [(0, "new"), (1, "old")]
+
+
+def test_old_tasks_get_the_requests_back_before_their_fallback_ends():
+    versions = Versions(Backend("old", 1), Backend("new", 2))
+    before = layout_of(RouterState(services=(versions.switched(),)), {})
+    after = layout_of(RouterState(services=(service("web", [ROUTE], versions.old),)), before.backends)
+    between = before_map_change(before, after)
+    assert sorted((number, task_of(name)) for number, name in between.servers) == [(0, "old"), (1, "old")]

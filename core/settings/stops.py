@@ -33,8 +33,8 @@ class StopReason(StrEnum):
 
 _TEXTS: dict[str, str] = {
     StopReason.ENDED: "it has ended by itself",
-    StopReason.UPDATE: "replaced by a task with the new settings",
-    StopReason.SWITCHED: "replaced by a task with the new settings",
+    StopReason.UPDATE: "replaced in an update or restart",
+    StopReason.SWITCHED: "replaced in an update or restart",
     StopReason.UNDONE: "its update was undone or replaced",
     StopReason.CANARY_ENDED: "its canary update has ended",
     StopReason.REPLACED: "its replacement has taken over",

@@ -47,6 +47,7 @@ PARTNERS = "partners"
 TEAMS_MIN_KEEP = "7d"
 """The minimum retention of teams' volumes on a backup target that sets none."""
 SHORTEST_INTERVAL = 10 * SECOND
+_LONGEST_PATH_IN_NAME = 100
 _DAY = 24 * 3600 * SECOND
 _SAMPLED_INTERVALS = 10
 _OFF = "off"
@@ -135,6 +136,11 @@ class StandbyPlan:
     every: int
     node: str = ""
     """A hostname or id; if empty, the cluster chooses a node."""
+
+
+def path_as_name(path: str) -> str:
+    """Return the end of a path as a part of a volume's name, such as `var-www-html`."""
+    return "-".join(re.findall("[A-Za-z0-9_]+", path[-_LONGEST_PATH_IN_NAME:]))
 
 
 def is_name(text: str) -> bool:

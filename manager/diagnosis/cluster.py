@@ -29,7 +29,7 @@ def of_objects(view: View, now: int) -> list[Finding]:
     """Return the findings about all objects except services."""
     of_data = (
         *of_volumes(view, now),
-        *of_left_data(view),
+        *of_left_data(view, now),
         *of_targets(view, now),
         *of_gateway(view, now),
         *of_paths(view),

@@ -12,6 +12,7 @@ from manager.queries.finding import Code, Finding, Severity, whole_seconds
 from manager.queries.last_servers import may_extend_grace
 from manager.queries.nodes import end_of_silence, hostname_of
 from manager.queries.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
+from manager.queries.unnamed import has_unnamed_data
 from manager.queries.waits import may_still_run, runs_to_its_end, silence_endured_by
 from manager.state.store import View
 from manager.stops.gate import reason_to_leave, why_must_stay
@@ -88,6 +89,8 @@ def _what_follows(view: View, task: Task, node: Node, now: int) -> str:
     wait = time_left(view, node, silence_endured_by(view, task), now)
     if runs_to_its_end(view, task):
         return f"it waits for the node {wait}; after that, its result counts as unknown"
+    if has_unnamed_data(view, task):
+        return f"it waits for the node {wait}; after that, it starts without the data of its unnamed volumes"
     return f"it waits for the node {wait}, so that it does not run twice"
 
 

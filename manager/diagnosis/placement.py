@@ -7,6 +7,8 @@ from core.model import Node, NodeState, Service, ServiceMode, Task, TaskState
 from core.words import pluralize, shortened
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
+from manager.queries.clients import is_switching
+from manager.queries.constraints import unmet_by_all
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait
 from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
@@ -18,6 +20,7 @@ from manager.queries.tasks import (
     may_have,
     neighbours,
     newest,
+    replicas_of,
     satisfies,
     was_placed,
 )
@@ -64,7 +67,18 @@ def unplaced(view: View, service: Service, live: Sequence[Task], now: int) -> It
         severity = severity_of_wait(now - since)
     code = Code.DEPENDENCY if service.wait_reason and not service.error else Code.PLACEMENT
     total = sum(not is_prepared_beside(view, task) for task in live)
-    yield Finding(code, severity, summary(service, waiting, total), blocking_task(view, waiting))
+    if is_switching(service):
+        total = max(len(waiting), replicas_of(service))
+    message = summary(service, waiting, total)
+    yield Finding(code, severity, message, _unmet_constraint(view, waiting) or blocking_task(view, waiting))
+
+
+def _unmet_constraint(view: View, waiting: Sequence[Task]) -> str:
+    """Name a constraint that no node meets. The scheduler gives only its first objection, such as a lack of room."""
+    if not waiting or not waiting[0].is_safe:
+        return ""
+    unmet = unmet_by_all(waiting[0].spec.placement, list(view.nodes()))
+    return f"no node meets {unmet[0]}, so more room would not help" if unmet else ""
 
 
 def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:

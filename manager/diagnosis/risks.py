@@ -42,6 +42,7 @@ from manager.queries.nodes import hostname_of
 from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
 from manager.queries.tasks import is_live
+from manager.queries.unnamed import has_unnamed_data, unnamed_data_on
 from manager.state.store import Transaction, View
 from manager.storage.paths.advice import folders_on
 from manager.storage.targets import cluster_plan
@@ -198,6 +199,11 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
             yield _of_replicated(view, service, volume)
         else:
             yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_first_backup(view, volume))
+    unnamed = (data for data in unnamed_data_on(view.node(node.id)) if data.copy is None)
+    if names := sorted({data.volume.service_name for data in unnamed}):
+        message = f"after five minutes, these start without the data of their unnamed volumes: {_listed(names)}"
+        remedy = "give the volumes names, as docs/reference/volumes.md#unnamed-volumes shows. To see them"
+        yield _gap(Code.DATA_LOSS, message, remedy, "pyswarm explain")
     for folder in folders_on(view, node.id):
         remedy = "keep its data in a named volume, which can have backups. To see its services"
         yield _gap(Code.DATA_LOSS, f"the folder {folder} has no copy", remedy, "pyswarm path ls")
@@ -271,7 +277,7 @@ def _has_only_movable_replicas_on(view: View, service: Service, node: Node) -> b
         return False
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
     slots = {task.slot for task in live}
-    if len(slots) < 2 or any(task.node_id != node.id or task.volumes for task in live):
+    if len(slots) < 2 or any(task.node_id != node.id or task.volumes or has_unnamed_data(view, task) for task in live):
         return False
     if any(group_bindings(view, service, slot) for slot in slots):
         return False

@@ -1,13 +1,13 @@
 """Placement constraints such as `node.labels.disk==ssd`: their syntax and their meaning."""
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
 from core.errors import InvalidArgument
-from core.model import Node, NodeDescription
+from core.model import Node, NodeDescription, Placement
 
 _OPERATOR = re.compile(r"==|!=")
 _KEY = re.compile(r"[a-z_][a-z0-9\-_.]+", re.IGNORECASE | re.ASCII)
@@ -124,3 +124,9 @@ FIELDS: Mapping[str, Callable[[Node], str]] = {
     "node.platform.arch": lambda node: _description(node).platform.architecture,
 }
 """All keys that do not name a label."""
+
+
+def unmet_by_all(placement: Placement | None, nodes: Collection[Node]) -> list[str]:
+    """Return the constraints that none of the nodes meets."""
+    texts = placement.constraints if placement else ()
+    return [text for text in texts if not any(matches(parse_constraints((text,)), node) for node in nodes)]

@@ -28,8 +28,8 @@ def unnamed_data_of(view: View, service_id: str) -> Iterator[UnnamedData]:
 
 
 def used_data_of(view: View, service_id: str) -> list[UnnamedData]:
-    """Return the written volumes of the service's running tasks."""
-    return [data for data in unnamed_data_of(view, service_id) if data.copy is None and data.volume.is_written]
+    """Return the volumes of the service's running tasks that have data, or may get some when they stop."""
+    return [data for data in unnamed_data_of(view, service_id) if data.copy is None]
 
 
 def is_hidden_by(volume: UnnamedVolume, spec: TaskSpec) -> bool:

@@ -58,7 +58,7 @@ _END_TIMEOUT = 5.0
 """Seconds to wait for the end of a container after its hook was killed."""
 _FAILING_CHECK = "its health check fails"
 _HOST_RESTARTED = "its host lost power or was restarted"
-_INTERRUPTED = "it was stopped, but not by pyswarm"
+_INTERRUPTED = "its engine has stopped it, as at a shutdown or for `docker stop`"
 
 log = logger("worker.executor")
 

@@ -7,7 +7,6 @@ Both steps only rename a folder. The node reports the volumes and copies, so tha
 
 import asyncio
 import io
-import re
 import secrets
 import tarfile
 import time
@@ -21,8 +20,9 @@ from core.clock import SECOND
 from core.files import replace_private_file
 from core.known_software import SCRATCH_FOLDERS, is_store
 from core.logs import logger
-from core.model import Task, UnnamedVolume
+from core.model import MountType, Task, UnnamedVolume
 from core.settings.service import settings_of
+from core.settings.volumes import path_as_name
 from worker.executor.containers import Container, ContainerGone, Containers, UnnamedFolders
 from worker.executor.machine import is_final
 from worker.executor.pulls import ignore_error
@@ -40,7 +40,6 @@ _SHORTEST_PAUSE, _LONGEST_PAUSE = 2.0, 60.0
 _PAUSE_FACTOR = 50
 """Within these limits (s), the pause after a search for written files is this multiple of its duration."""
 _LARGEST_EMPTY_ARCHIVE = 1 << 20
-_LONGEST_PATH_IN_NAME = 100
 
 log = logger("worker.volumes")
 
@@ -114,7 +113,7 @@ class UnnamedVolumes:
         are_written = True
         for target, folder in (await self.folders_of(task, container)).items():
             volume = await self._with_data(task, container, target, folder)
-            if volume is None and is_store(task.spec.container.image, settings_of(task.spec).ready.ports or ()):
+            if volume is None and _may_save_at_stop(task):
                 volume = _described(task, target)
             if volume is not None and volume != (await self._storage.on_disk(Disk.unnamed)).get(folder):
                 await self._storage.change(partial(Disk.note_unnamed, data=folder, volume=volume))
@@ -213,14 +212,20 @@ def _was_passed_on(folder: Path) -> bool:
         return False
 
 
+def _may_save_at_stop(task: Task) -> bool:
+    """Return whether the task is a database or queue that has no named volume for its data."""
+    container = task.spec.container
+    has_place = any(mount.type is MountType.VOLUME and mount.source for mount in container.mounts)
+    return not has_place and is_store(container.image, settings_of(task.spec).ready.ports or ())
+
+
 def _described(task: Task, target: str) -> UnnamedVolume:
     return UnnamedVolume(task.service_id, task.service_name, task.slot, target, task.spec.container.image)
 
 
 def _name_of(volume: UnnamedVolume) -> str:
     """Return the name under which the volume's copies are listed, such as `blog_web.1.var-www-html`."""
-    path = "-".join(re.findall("[A-Za-z0-9_]+", volume.target))
-    return f"{volume.service_name}.{volume.slot}.{path[-_LONGEST_PATH_IN_NAME:]}"
+    return f"{volume.service_name}.{volume.slot}.{path_as_name(volume.target)}"
 
 
 def _is_same_slot(task: Task, other: Task) -> bool:

@@ -1,18 +1,20 @@
 """Keeps a slot on the node that has the data of its unnamed volumes, and reports such data."""
 
 from collections.abc import Iterator
-from pathlib import PurePosixPath
+from posixpath import normpath
 
 from core.model import Availability, MountType, Node, NodeState, Service, Silence, Task, TaskState
-from core.settings.volumes import is_name
+from core.settings.labels import STACK
+from core.settings.volumes import is_name, path_as_name
+from core.units import format_size
 from core.versions import FORMER_AVAILABILITY
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
-from manager.queries.nodes import hostname_of
+from manager.queries.nodes import hostname_of, is_usable
 from manager.queries.tasks import is_live
 from manager.queries.unnamed import UnnamedData, data_for, unnamed_data_on, used_data_of
 from manager.scheduler.bound import Destination
 from manager.state.store import View
-from manager.storage.volumes.advice import time_of
+from manager.storage.volumes.advice import age_of, time_of
 from manager.storage.volumes.placement import WAITS
 
 
@@ -40,7 +42,7 @@ def wait_for(node: Node, target: str, state: str) -> str:
 
 def of_used_data(view: View, service: Service) -> Iterator[Finding]:
     """Yield a finding for each path at which the service's tasks have written to an unnamed volume."""
-    for target in sorted({data.volume.target for data in used_data_of(view, service.id)}):
+    for target in sorted({data.volume.target for data in used_data_of(view, service.id) if data.volume.is_written}):
         message = f"the data in {target} is in a volume without a name, so it has no backups and cannot move"
         for mount in service.spec.task.container.mounts:
             if mount.type is MountType.VOLUME and mount.source and target.startswith(f"{mount.target.rstrip('/')}/"):
@@ -49,7 +51,7 @@ def of_used_data(view: View, service: Service) -> Iterator[Finding]:
         yield Finding(Code.UNNAMED_VOLUME, Severity.WARNING, message, remedy)
 
 
-def of_left_data(view: View) -> Iterator[Finding]:
+def of_left_data(view: View, now: int) -> Iterator[Finding]:
     """Yield a finding for each volume that a task has left, and that no starting task is about to get."""
     for data in (data for node in view.nodes() for data in unnamed_data_on(node)):
         node, volume, copy = data
@@ -57,14 +59,19 @@ def of_left_data(view: View) -> Iterator[Finding]:
             continue
         service = view.service(volume.service_id)
         host = hostname_of(node)
+        place = f"--node {host} --copy {copy.id}"
+        size = f" ({format_size(copy.size)})" if copy.size else ""
+        message = (
+            f"{volume.service_name} left its data in {volume.target}{size} behind {age_of(now - copy.at)} ago. {host} "
+            f"deletes it at {time_of(copy.expires_at)}, or with `pyswarm volume rm {copy.name} {place}`"
+        )
+        name, remedy = _way_to_keep(service, data)
         yield Finding(
             Code.UNNAMED_VOLUME,
             Severity.WARNING if service else Severity.NOTE,
-            f"{volume.service_name} has left its data in {volume.target} behind; {host} deletes it at "
-            f"{time_of(copy.expires_at)}",
-            f"to delete it now, run `pyswarm volume rm {copy.name} --node {host} --copy {copy.id}`. To keep it, make "
-            "it a named volume",
-            command=f"pyswarm volume adopt {_suggested_name(service, volume.target)} --node {host} --copy {copy.id}",
+            message,
+            remedy,
+            command=f"pyswarm volume adopt {name} {place}",
             subject=Subject(SubjectKind.VOLUME, copy.name),
             services=(volume.service_name,) if service else (),
         )
@@ -76,8 +83,18 @@ def _is_awaited(view: View, data: UnnamedData) -> bool:
     return any(data_for(view, task) == data for task in starting)
 
 
-def _suggested_name(service: Service | None, target: str) -> str:
-    """Return the volume that the service now mounts at the path, or else a placeholder."""
-    mounts = service.spec.task.container.mounts if service else ()
-    there = (mount for mount in mounts if PurePosixPath(mount.target) == PurePosixPath(target))
-    return next((mount.source for mount in there if mount.type is MountType.VOLUME and is_name(mount.source)), "NAME")
+def _way_to_keep(service: Service | None, data: UnnamedData) -> tuple[str, str]:
+    """Return a name for the data, and the steps that give it back to the service."""
+    target = data.volume.target
+    first = "" if is_usable(data.node) else f"make {hostname_of(data.node)} ready and active. Then "
+    for mount in service.spec.task.container.mounts if service else ():
+        if normpath(mount.target) == target and mount.type is MountType.VOLUME and is_name(mount.source):
+            return mount.source, f"to keep it, {first}put it into the volume that is mounted there now"
+    name = f"{data.volume.service_name}-{path_as_name(target)}"
+    if service is None:
+        return name, f"to keep it, {first}give it a name"
+    key = name.removeprefix(f"{service.spec.labels.get(STACK)}_")
+    return (
+        name,
+        f"to keep it, {first}give it a name with this command, and then deploy with the volume `{key}:{target}`",
+    )

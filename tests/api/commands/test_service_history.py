@@ -57,7 +57,7 @@ async def test_changes_show_the_fields_and_their_effect_on_tasks(pyswarm: Pyswar
     changed = events.index(("changed", 'Env.A changed; Image: "nginx:1" -> "nginx:2"'))
     after = events[changed + 1 :]
     stopped = next(details for event, details in after if event == "stopped")
-    assert stopped.endswith(": replaced by a task with the new settings")
+    assert stopped.endswith(": replaced in an update or restart")
     assert {part.partition(" on ")[0] for part in stopped.partition(":")[0].split(", ")} == {"web.1", "web.2"}
     assert after[-1] == ("update", "update completed")
     await pyswarm("service", "rollback", "-d", "web")

@@ -44,7 +44,7 @@ def test_successor_that_pulls_its_image_is_no_problem_and_does_not_count(mode: S
     rows = slots({"Spec": show_service_spec(service.spec)}, map(show_short_task, site.tasks(service.id)))
     assert {row.task["ID"] for row in rows} == set(old)
     site.finish(2)
-    assert why_stopped(show_short_task(site.task(old[0]))) == "replaced by a task with the new settings"
+    assert why_stopped(show_short_task(site.task(old[0]))) == "replaced in an update or restart"
 
 
 @pytest.mark.parametrize("action", [VolumeAction.MOVE, VolumeAction.BACKUP], ids=["move", "backup"])

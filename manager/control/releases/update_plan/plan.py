@@ -3,13 +3,13 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.model import Placement, Release, ReleasedService, ServiceMode
+from core.model import Release, ReleasedService, ServiceMode
 from core.model.releases import UpdatePlan
 from manager.control.releases.order import in_order
 from manager.control.releases.update_plan.changes import GroupChange, main_name
 from manager.control.releases.update_plan.methods import method_for
 from manager.control.releases.update_plan.room import fitted
-from manager.queries.constraints import matches, parse_constraints
+from manager.queries.constraints import unmet_by_all
 from manager.queries.nodes import name_of_node
 from manager.queries.releases import changed_services, unpacked
 from manager.queries.tasks import example_task
@@ -63,11 +63,9 @@ def _unplaceable(change: GroupChange) -> str:
 
 
 def _unmet_constraints(change: GroupChange) -> Iterator[str]:
+    nodes = list(change.view.nodes())
     for service in change.services:
-        for text in (service.spec.task.placement or Placement()).constraints:
-            constraint = parse_constraints((text,))
-            if not any(matches(constraint, node) for node in change.view.nodes()):
-                yield f"no node meets {text}"
+        yield from (f"no node meets {text}" for text in unmet_by_all(service.spec.task.placement, nodes))
 
 
 def _in_order_of_turns(view: View, release: Release) -> Release:

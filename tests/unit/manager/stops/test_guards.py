@@ -318,3 +318,12 @@ def test_drain_moves_a_fixed_address():
     (new,) = map(site.task, site.serving("worker"))
     assert new.node_id != old.node_id
     assert new.addresses == old.addresses
+
+
+def test_finding_names_a_mistyped_constraint_although_the_nodes_are_full():
+    site = three_nodes()
+    site.deploy(reserving(web("web:1", 3), 4))
+    site.send(only_on(reserving(web("web:2", 3), 4), "node.platform.os==linxu"))
+    site.run(10)
+    assert "3 of 3 tasks of web wait" in site.findings("web")
+    assert "no node meets node.platform.os==linxu" in site.findings("web")

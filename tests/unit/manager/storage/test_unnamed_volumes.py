@@ -132,9 +132,9 @@ def test_left_data_has_a_finding_and_can_get_a_name():
     site, task = with_upload()
     site.report(task.id, TaskState.FAILED, 1)
     set_aside(site, task)
-    assert list(of_left_data(site.store)) == [], "the next task is about to get it"
+    assert list(of_left_data(site.store, site.now)) == [], "the next task is about to get it"
     site.deploy(blog(replicas=0))
-    (finding,) = of_left_data(site.store)
+    (finding,) = of_left_data(site.store, site.now)
     assert finding.command.endswith("--copy abc")
     with pytest.raises(NotFound):
         adopt("abd")
@@ -192,3 +192,11 @@ def test_interrupted_server_without_restarts_is_an_error_until_the_next_deployme
     assert Severity.ERROR in [item.severity for item in of_service(site.store, site.named("web"), site.now)]
     assert site.deploy(spec).state == State.SUCCEEDED
     assert site.serving("web")
+
+
+def test_drain_warns_of_a_queue_that_has_not_saved_yet():
+    site, task = deployed(blog("redis:1"))
+    site.change_node(task.node_id, volumes=NodeVolumes(unnamed=(UnnamedVolume(task.service_id, "web", 1, "/data"),)))
+    drained = replace(site.node(task.node_id), spec=NodeSpec(availability=Availability.DRAIN))
+    assert "what it saves at its stop" in warnings(site, updated_node=drained)
+    assert "volume without a name" not in site.findings("web")

@@ -77,7 +77,7 @@ class VolumeCopy:
     at: int = 0
     """The time of the data; for SET_ASIDE, when the data was set aside."""
     expires_at: int = 0
-    """When the node deletes the copy. Set only for the source of a completed move, and with `unnamed`."""
+    """When the node deletes the copy. Set for the source of a move, and for unnamed data that a change has left."""
     unnamed: UnnamedVolume | None = None
     """Set if a task has left the data in an unnamed volume. Then `id` is unique on the node."""
 

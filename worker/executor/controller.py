@@ -102,6 +102,7 @@ class ContainerController:
         self._killed_after = 0
         self._had_clients = False
         self._was_interrupted = False
+        self._was_stopped = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
         self.on_health: Callable[[str], None] = lambda error: None
         self.on_write: Callable[[bool], None] = lambda is_converting: None
@@ -201,6 +202,7 @@ class ContainerController:
         container = await self._find()
         if container is not None:
             if container.started and not container.ended.done():
+                self._was_stopped = not container.unhealthy.done()
                 await self._pre_stop(container)
                 if is_router(self._task) and self._shared.proxy is not None:
                     await self._shared.proxy.before_stop(self._task.id)
@@ -246,7 +248,7 @@ class ContainerController:
 
     async def _keep_unnamed_data(self) -> None:
         if self._shared.unnamed is not None:
-            await self._shared.unnamed.after_end(self._task, await self._find())
+            await self._shared.unnamed.after_end(self._task, await self._find(), self._was_stopped)
 
     async def _compare_image_files(self) -> None:
         if (container := await self._find()) is not None:

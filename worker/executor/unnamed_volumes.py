@@ -1,7 +1,7 @@
 """Passes the data of unnamed volumes from a task to the next one of its slot, under the policy `safe`.
 
-When a task ends, a volume with written files becomes a set-aside copy, which expires after a week. Before a task
-starts, the slot's newest copy replaces its new volume, unless another image brings files of its own for this path.
+When a task ends, a volume with written files becomes a set-aside copy. Before a task starts, the slot's newest copy
+replaces its new volume, unless another image brings files of its own for this path.
 Both steps only rename a folder. The node reports the volumes and copies, so that the managers keep the slot here.
 """
 
@@ -20,7 +20,7 @@ from core.clock import SECOND
 from core.files import replace_private_file
 from core.known_software import SCRATCH_FOLDERS, is_store
 from core.logs import logger
-from core.model import MountType, Task, UnnamedVolume
+from core.model import MountType, Task, TaskState, UnnamedVolume
 from core.settings.service import settings_of
 from core.settings.volumes import path_as_name
 from worker.executor.containers import Container, ContainerGone, Containers, UnnamedFolders
@@ -70,9 +70,10 @@ class UnnamedVolumes:
             return
         for other in [other for other in self._tasks.values() if _is_same_slot(other, task) and other.id != task.id]:
             earlier = await self._containers.find(other.id)
-            if earlier is None or not earlier.started:
+            has_started = earlier.started if earlier is not None else other.id in self._found
+            if not has_started:
                 continue
-            if not earlier.ended.done():
+            if earlier is not None and not earlier.ended.done():
                 return
             await self.after_end(other, earlier)
         with _retried():
@@ -89,13 +90,17 @@ class UnnamedVolumes:
         finally:
             watching.cancel()
 
-    async def after_end(self, task: Task, container: Container | None) -> None:
-        """Set the task's written volumes aside. `container` is None if it does not exist."""
+    async def after_end(self, task: Task, container: Container | None, was_stopped: bool = False) -> None:
+        """Set the task's written volumes aside. `container` is None if it does not exist.
+
+        They expire only if the task `was_stopped` for a change. After a crash or a shutdown, the next task may come
+        much later.
+        """
         async with self._storage.lock(f"unnamed volumes of {task.id}"):
             with _retried():
                 for target, folder in (await self.folders_of(task, container)).items():
                     volume = await self._with_data(task, container, target, folder)
-                    await self._storage.change(partial(_set_aside, task, folder, volume))
+                    await self._storage.change(partial(_set_aside, task, folder, volume, was_stopped))
             self._tasks.pop(task.id, None)
             self._found.pop(task.id, None)
 
@@ -195,11 +200,12 @@ def _give(folder: Path, copy: Copy, disk: Disk) -> None:
     disk.note_unnamed(folder, copy.unnamed)
 
 
-def _set_aside(task: Task, folder: Path, volume: UnnamedVolume | None, disk: Disk) -> None:
+def _set_aside(task: Task, folder: Path, volume: UnnamedVolume | None, was_stopped: bool, disk: Disk) -> None:
     if volume is not None:
         now = time.time_ns()
         at = task.status.timestamp if is_final(task.status.state) else now  # an earlier daemon has seen its end
-        copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=now + KEEP_TIME, unnamed=volume)
+        expires_at = now + KEEP_TIME if was_stopped or task.status.state is TaskState.SHUTDOWN else 0
+        copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=expires_at, unnamed=volume)
         disk.take_from(folder, copy)
     disk.note_unnamed(folder, None)
 

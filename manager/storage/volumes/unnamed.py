@@ -61,9 +61,10 @@ def of_left_data(view: View, now: int) -> Iterator[Finding]:
         host = hostname_of(node)
         place = f"--node {host} --copy {copy.id}"
         size = f" ({format_size(copy.size)})" if copy.size else ""
+        when = f"at {time_of(copy.expires_at)}, or" if copy.expires_at else "only"
         message = (
             f"{volume.service_name} left its data in {volume.target}{size} behind {age_of(now - copy.at)} ago. {host} "
-            f"deletes it at {time_of(copy.expires_at)}, or with `pyswarm volume rm {copy.name} {place}`"
+            f"deletes it {when} with `pyswarm volume rm {copy.name} {place}`"
         )
         name, remedy = _way_to_keep(service, data)
         yield Finding(

@@ -202,8 +202,8 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
     unnamed = (data for data in unnamed_data_on(view.node(node.id)) if data.copy is None)
     if names := sorted({data.volume.service_name for data in unnamed}):
         message = f"after five minutes, these start without the data of their unnamed volumes: {_listed(names)}"
-        remedy = "give the volumes names, as docs/reference/volumes.md#unnamed-volumes shows. To see them"
-        yield _gap(Code.DATA_LOSS, message, remedy, "pyswarm explain")
+        remedy = "give the volumes names, as docs/reference/volumes.md#unnamed-volumes shows"
+        yield Finding(Code.DATA_LOSS, Severity.WARNING, message, remedy)
     for folder in folders_on(view, node.id):
         remedy = "keep its data in a named volume, which can have backups. To see its services"
         yield _gap(Code.DATA_LOSS, f"the folder {folder} has no copy", remedy, "pyswarm path ls")

@@ -23,7 +23,7 @@ from manager.state.store.level import level_of
 def left_by_services(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for each written volume that no next task gets."""
     for service in services_named(view, proposal.removed):
-        yield from (_left(data, "it is removed") for data in used_data_of(view, service.id) if data.volume.is_written)
+        yield from (_left(data, "it is removed") for data in used_data_of(view, service.id))
     for old, new in service_changes(view, proposal):
         if old is not None and replicas_of(new) < replicas_of(old):
             surplus = (data for data in used_data_of(view, old.id) if data.volume.slot > replicas_of(new))
@@ -82,7 +82,7 @@ def _left(data: UnnamedData, cause: str) -> Hazard:
     what = "the data of" if volume.is_written else "what it saves at its stop in"
     message = (
         f"{volume.service_name} leaves {what} its unnamed volume at {volume.target} behind, because {cause}. "
-        f"{hostname_of(data.node)} keeps it for a week, and `pyswarm explain` then shows how to give it a name"
+        f"{hostname_of(data.node)} keeps it for a week, and `pyswarm explain --all` then shows how to give it a name"
     )
     return Hazard(HazardCode.UNNAMED_VOLUME, message, service=volume.service_name)
 

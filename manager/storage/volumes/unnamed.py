@@ -90,12 +90,12 @@ def _way_to_keep(service: Service | None, data: UnnamedData) -> tuple[str, str]:
     first = "" if is_usable(data.node) else f"make {hostname_of(data.node)} ready and active. Then "
     for mount in service.spec.task.container.mounts if service else ():
         if normpath(mount.target) == target and mount.type is MountType.VOLUME and is_name(mount.source):
-            return mount.source, f"to keep it, {first}put it into the volume that is mounted there now"
+            return mount.source, f"to use it INSTEAD of the present data, which is then set aside, {first}run"
     name = f"{data.volume.service_name}-{path_as_name(target)}"
     if service is None:
         return name, f"to keep it, {first}give it a name"
     key = name.removeprefix(f"{service.spec.labels.get(STACK)}_")
     return (
         name,
-        f"to keep it, {first}give it a name with this command, and then deploy with the volume `{key}:{target}`",
+        f"to keep it, {first}give it a name with this command, and then deploy with the named volume `{key}:{target}`",
     )

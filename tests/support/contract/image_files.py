@@ -27,8 +27,14 @@ def _root(version: int) -> bytes:
         "data/seed": "unchanged",
         "etc/passwd": "root:x:0:0::/root:/bin/sh\napp:x:472:0::/:/bin/sh\n",
     }
-    root = io.BytesIO(built_from_busybox())
-    with tarfile.open(fileobj=root, mode="a") as archive:
+    root = io.BytesIO()
+    with (
+        tarfile.open(fileobj=io.BytesIO(built_from_busybox())) as base,
+        tarfile.open(fileobj=root, mode="w") as archive,
+    ):
+        for member in base:
+            if member.name not in files:  # an image's layer may have each path only once
+                archive.addfile(member, base.extractfile(member) if member.isreg() else None)
         for name, text in files.items():
             entry = tarfile.TarInfo(name)
             entry.size = len(text)

@@ -86,7 +86,7 @@ async def test_restart_announces_outages_and_leaves_nothing_to_deploy(pyswarm: P
     restart = await pyswarm("restart", "db")
     assert restart.lines[0] == "Release 3 of shop: 1 service restarts, 1 is unchanged"
     assert "! shop_db is down while it restarts: volume shop_data allows one writer" in restart.stderr
-    assert "the data of shop_db in /cache is lost" in restart.stderr
+    assert "/cache" not in restart.stderr, "the next task gets the unnamed volume"
     assert [name for name, task in running(cluster).items() if task != before[name]] == ["shop_db"]
     assert (await pyswarm(*DEPLOY)).lines[0] == "No changes."
 

@@ -6,7 +6,7 @@ import pytest
 
 from core.levels import LEVEL_0_5
 from core.model import Release
-from pyswarm.client.texts.plans import plan_lines
+from pyswarm.client.texts.plans import BOTH_RUN, plan_lines
 from tests.api.stacks.test_side_effects import outages, stack
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -23,7 +23,8 @@ volumes: {data: {}}
 LINES = [
     "shop_db: stop-first, because volume shop_data allows one writer (pyswarm.volume.sharing); waits for its image "
     "before the stop",
-    "shop_web: switch, because it is a server that may run twice (pyswarm.update.switch); waits for shop_db",
+    "shop_web: switch, because it is a server that may run twice (pyswarm.update.switch); waits for shop_db; "
+    "old and new tasks run at the same time: if they must not, as with a scheduler, write `order: stop-first`",
 ]
 
 
@@ -106,7 +107,7 @@ async def test_line_names_backups_and_room():
     plan = {"Method": "batches", "Why": "it has sidecars", "Awaits": ["db"], "Follows": ["db", "api"]}
     release = {"Services": [{"Name": "web", "Plan": plan}], "Backups": [{"Volume": "data"}]}
     assert list(plan_lines(release)) == [
-        "web: batches, because it has sidecars; waits for the backup of data, db, room from api"
+        f"web: batches, because it has sidecars; waits for the backup of data, db, room from api; {BOTH_RUN}"
     ]
 
 

@@ -52,4 +52,4 @@ async def test_pages_show_the_plan_and_the_reason_for_its_stop(page: Page, dashb
     await check_accessibility(page)
     (old,) = (task for task in dashboard.cluster.tasks.values() if task.spec.container.image == "mailer:1")
     await open_without_reload(page, f"/task/{old.id}")
-    await expect(page.get_by_text("Stop reason").locator("..")).to_contain_text("replaced by a task with the new")
+    await expect(page.get_by_text("Stop reason").locator("..")).to_contain_text("replaced in an update")

@@ -1,10 +1,10 @@
 """Judges how far a release has come with each of its services."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task
+from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, TransferStep, Volume
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, State
 from core.settings.service import settings_of
@@ -40,6 +40,8 @@ READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
 _OF_REVERT = {Progress.DONE: Progress.REVERTED, Progress.FAILED: Progress.FAILED}
 _THE_WATCH = "the end of the watch"
 _THE_OUTPUT = "clients to read its output"
+_SCHEDULING_TIME = 2 * SECOND
+"""The time (ns) after a move in which the waiting task gets its node. From then on, the gate protects it."""
 _OUTPUT_TIME = 3 * SECOND
 """How long (ns) a revert keeps a failed service. Its removal deletes the output that explains the failure."""
 
@@ -201,7 +203,19 @@ class Judge:
         names += [name for name in (*member.awaits, *member.after) if self._verdicts[name].waits_for]
         names += [name for name in (*member.awaits, *member.after) if self._has_room_of(member, name)]
         names += self._port_holders(spec)
+        names += [f"the move of {name}" for name in self._moves_in_outage(self._services.get(member.name))]
         return list(dict.fromkeys(names))
+
+    def _moves_in_outage(self, service: Service | None) -> Iterator[str]:
+        """Yield the volumes for whose move the service is down. An unproved spec could prolong this outage."""
+        if service is None or self._release.watch is None or self._serves(service):
+            return
+        for volume in self._view.find(Volume, "service", service.spec.name):
+            move = volume.transfer
+            if move is None or not move.is_move or move.step is TransferStep.COPYING:
+                continue
+            if move.is_active or self._now < move.step_at + _SCHEDULING_TIME:
+                yield volume.spec.name
 
     def _has_room_of(self, member: ReleasedService, name: str) -> bool:
         """Return whether the plan lets `member` follow the service `name`, and that has not freed its room yet."""

@@ -52,6 +52,8 @@ async def test_outages_of_restarted_services_are_announced_with_advice(stack, cl
             "to it, label it pyswarm.volume.sharing=all (never a database's volume)",
             "! shop_api listens, but names no port, so its clients fail while it restarts. If two of its tasks may run "
             "at the same time, add `expose: [9000]`",
+            "! shop_cache is down while it restarts: it is a database or queue, and two tasks would have different "
+            "data",
         ]
 
 

@@ -48,7 +48,6 @@ from worker.executor.templates import Templates
 from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.executor.user_ids import user_id_of
 from worker.network import Attachment, Networks
-from worker.project_files.empty_folders import give_to_user, new_folders_of
 from worker.router import container as router
 from worker.router.proxy import Proxy
 from worker.task_errors import ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
@@ -458,25 +457,16 @@ class ContainerController:
         try:
             if self._other_writers is not None:
                 await self._other_writers.check(await self._templates.task())
-            if (project := self._project()) and (container := await self._find()):
+            project = self._shared.project if self._task.is_safe and has_binds(self._task) else self._project()
+            if project and (container := await self._find()):
                 find_user = partial(user_id_of, self._containers, container)
                 await project.before_start(self._task, await self._containers.root(), find_user)
-            await self._give_new_folders_to_user()
             await self._run_change(self._start)
         finally:
             if self._change is None or self._change.done():
                 release()
             else:  # this call was cancelled, but the backend still starts the container
                 self._change.add_done_callback(lambda _: release())
-
-    async def _give_new_folders_to_user(self) -> None:
-        if not (self._task.is_safe and has_binds(self._task)):
-            return
-        folders = await asyncio.to_thread(new_folders_of, self._task)
-        if folders and (container := await self._find()):
-            root, _ = await self._containers.root()
-            owner = root + await user_id_of(self._containers, container)
-            await asyncio.to_thread(give_to_user, folders, owner)
 
     async def _create(self, task: Task) -> None:
         shared = self._shared

@@ -71,6 +71,8 @@ class ProjectFiles:
         return replace(task, spec=replace(task.spec, container=replace(container, mounts=tuple(mounts), labels=labels)))
 
     async def before_start(self, task: Task, root: Root, find_user: FindUser) -> None:
+        if task.is_safe and (folders := await asyncio.to_thread(empty_folders.new_folders_of, task)):
+            await asyncio.to_thread(empty_folders.give_to_user, folders, root[0] + await find_user())
         # Volumes are filled only now, so that a task that never starts does not fix their content.
         for number, mount in _project_mounts(task):
             with _task_errors(mount):

@@ -263,10 +263,14 @@ def _active_transfer(stop: Stop) -> VolumeTransfer | None:
 
 
 def _has_new_image_since(stop: Stop, time: int) -> bool:
-    mark, previous = stop.service.release, stop.service.previous_spec
-    if mark is None or min(mark.at, stop.task.meta.created_at) <= time:
+    """Return whether a release after this time has changed the image, with or without replacing the task."""
+    service, task = stop.service, stop.task
+    if service.release is None or service.release.at <= time:
         return False
-    return previous is None or previous.task.container.image != stop.task.spec.container.image
+    image = service.spec.task.container.image
+    if task.meta.created_at <= time:
+        return task.spec.container.image != image
+    return service.previous_spec is None or service.previous_spec.task.container.image != image
 
 
 def _until_end_of(view: View, task: Task) -> Wait:

@@ -327,10 +327,10 @@ async def test_cluster_without_releases_refuses_their_commands_and_the_policy(
 
 
 async def test_error_after_the_watch_is_not_preceded_by_a_success(shop: Shop):
-    services = {"once": {"image": "app:1", "restart": "no"}}
+    services = {"once": {"image": "app:1", "restart": "no", "deploy": {"replicas": 2}}}
     shop.file.write_text(json.dumps({"services": services}))
     await shop.pyswarm(*shop.command)
-    (task,) = (task for task in shop.cluster.store.tasks() if task.service_name == "shop_once")
+    task, _ = (task for task in shop.cluster.store.tasks() if task.service_name == "shop_once")
     status = replace(task.status, state=TaskState.FAILED, err="task: non-zero exit (1)")
     await shop.cluster.write(lambda tx: tx.change(tx.task(task.id), status=status))
     shop.file.write_text(json.dumps({"services": services | {"web": {"image": "app:2"}}}))

@@ -6,8 +6,6 @@ import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from testcontainers.compose import DockerCompose
-
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.e2e.beside_compose.engine import STACK, TIMEOUT, Engine
 from tests.support.lab.cluster import Cluster, ignoring_errors
@@ -69,6 +67,9 @@ class Compose(Side):
         wait_for("no container is restarting", lambda: not self.engine.api.containers(status=["restarting"]), TIMEOUT)
 
     def _deploy(self) -> bool:
+        # The quick tier loads this folder's fixtures too, without this library.
+        from testcontainers.compose import DockerCompose
+
         project = DockerCompose(self.folder, build=True, wait=False)
         project.compose_command_property = self._command()
         try:

@@ -60,6 +60,7 @@ RUNS = {
     "stacks": "stacks",
     "images": "images",
     "releases": "releases",
+    "outages": "outages --megabytes 200",
     "routes": "routes",
     "cron": "cron",
     "migration": "migration",

@@ -25,7 +25,7 @@ def test_health_check_does_not_create_the_cookie_of_rabbitmq(side: Side) -> None
 
 
 def test_rabbitmq_accepts_clients_when_its_restart_has_succeeded(pyswarm: Pyswarm) -> None:
-    """Its port mapper listens much earlier. Compose does not wait at all."""
+    """Check that a restart waits for the port of clients, although the port mapper listens much earlier."""
     RABBITMQ.install(pyswarm)
     assert pyswarm.deploy()
     JOBS.add(pyswarm, "orders")

@@ -11,7 +11,7 @@ import secrets
 import tarfile
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path, PurePosixPath
@@ -40,6 +40,7 @@ _SHORTEST_PAUSE, _LONGEST_PAUSE = 2.0, 60.0
 _PAUSE_FACTOR = 50
 """Within these limits (s), the pause after a search for written files is this multiple of its duration."""
 _LARGEST_EMPTY_ARCHIVE = 1 << 20
+_ERRORS = (VolumeError, TaskError, OSError)
 
 log = logger("worker.volumes")
 
@@ -105,11 +106,16 @@ class UnnamedVolumes:
             self._found.pop(task.id, None)
 
     async def _watch(self, task: Task, container: Container) -> None:
+        last_error = ""
         while True:
             begin = time.monotonic()
-            with suppress(TemporaryError), _retried():
+            try:
                 if await self._report(task, container):
                     return
+            except (TemporaryError, *_ERRORS) as error:
+                if str(error) != last_error:
+                    log.warning("cannot search an unnamed volume for data", task=task.id, error=str(error))
+                last_error = str(error)
             pause = _PAUSE_FACTOR * (time.monotonic() - begin)
             await asyncio.sleep(min(max(pause, _SHORTEST_PAUSE), _LONGEST_PAUSE))
 
@@ -246,5 +252,5 @@ def _is_scratch(target: str) -> bool:
 def _retried() -> Iterator[None]:
     try:
         yield
-    except (VolumeError, TaskError, OSError) as error:
+    except _ERRORS as error:
         raise TemporaryError(f"cannot pass on the data of an unnamed volume: {error}") from error

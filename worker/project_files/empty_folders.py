@@ -6,9 +6,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from core.logs import logger
 from core.model import MountType, Task
 from core.settings.paths import PLACEHOLDERS, PREFIX, parse_options
 from worker.project_files.subpaths import opened
+
+log = logger("worker.project_files")
 
 
 def may_need_access(data: Path, subpath: str, root: tuple[int, int]) -> bool:
@@ -47,8 +50,10 @@ def new_folders_of(task: Task) -> list[Path]:
 
 def give_to_user(folders: Iterable[Path], owner: int) -> None:
     for folder in folders:
-        with suppress(OSError):  # as on a network's filesystem; the program reports it if it cannot write
+        try:
             os.lchown(folder, owner, -1)
+        except OSError as error:  # as on a network's filesystem, where the program may be able to write anyway
+            log.warning("cannot give a folder to the task's user", folder=str(folder), error=str(error))
 
 
 def _is_unused(path: Path) -> bool:

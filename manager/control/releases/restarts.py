@@ -13,8 +13,8 @@ from manager.diagnosis.remedies import has_failed
 from manager.queries.clients import is_switching
 from manager.queries.releases import active_release, count_of
 from manager.queries.sidecars import main_of
-from manager.queries.tasks import is_live, is_wanted, newest
-from manager.state.store import View
+from manager.queries.tasks import in_order, is_live, is_wanted
+from manager.state.store import View, slot_of
 from manager.state.store.level import TooNew, level_of
 
 
@@ -42,12 +42,13 @@ def restarted_specs(
 
 
 def stays_off(view: View, service: Service) -> bool:
-    """Return whether the service has crashed or was interrupted under `safe`, and its restart policy leaves it off."""
-    tasks = list(view.tasks_of_service(service.id))
-    if any(map(is_wanted, tasks)) or not settings_of(service.spec).has_safe_defaults:
+    """Return whether a replica has crashed or was interrupted under `safe`, and its restart policy leaves it off."""
+    tasks = in_order(view.tasks_of_service(service.id))
+    filled = {slot_of(task) for task in tasks if is_wanted(task)}
+    if len(filled) >= count_of(service.spec) or not settings_of(service.spec).has_safe_defaults:
         return False
-    last = newest(tasks)
-    return last is not None and last.desired_state is TaskState.SHUTDOWN and has_failed(last)
+    last_tasks = {slot_of(task): task for task in tasks if slot_of(task) not in filled}
+    return any(task.desired_state is TaskState.SHUTDOWN and has_failed(task) for task in last_tasks.values())
 
 
 def _check_request(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> None:

@@ -23,6 +23,17 @@ _KEEPING_POLICIES = ("missing", "if_not_present")
 _HOW_TO_KEEP = "To keep the present image, set `pull_policy: missing`, or pass `--moved-tags keep`"
 
 
+def keep_chosen_images(desired: DesiredStack, existing: Mapping[str, api.Service], options: DeployOptions) -> list[str]:
+    """Write the digests that the flag or the file keeps into `desired`, and return a note for each."""
+    policies = _pull_policies(desired)
+    notes = []
+    for name, spec in _moved_stores(desired, existing, options).items():
+        if _keeps_image(options.moved_tags, policies[name]):
+            keep_pinned_image(existing[name]["Spec"], spec)
+            notes.append(f"note: {name} keeps its image, although {_news(spec)}. `--moved-tags update` takes it")
+    return notes
+
+
 def choose_images(
     client: Client,
     desired: DesiredStack,
@@ -35,22 +46,12 @@ def choose_images(
 
     The flag decides, else the file, else the user. Return a note for each image that the flag or the file keeps.
     """
-    if not options.is_safe:
-        return []
-    policies = _pull_policies(desired)
-    notes = []
-    updated = {}
-    for spec in desired.services:
-        name = spec["Name"]
-        if name not in existing or not _is_store_with_moved_tag(existing[name]["Spec"], spec):
-            continue
-        if _keeps_image(options.moved_tags, policies[name]):
-            keep_pinned_image(existing[name]["Spec"], spec)
-            notes.append(f"note: {name} keeps its image, although {_news(spec)}. `--moved-tags update` takes it")
-        elif not is_job(spec):  # a job with such an image is a client, and has nothing to restart
-            updated[name] = spec
+    notes = keep_chosen_images(desired, existing, options)
+    # A job with such an image is a client, and has nothing to restart.
+    updated = {name: spec for name, spec in _moved_stores(desired, existing, options).items() if not is_job(spec)}
     if not updated:
         return notes
+    policies = _pull_policies(desired)
     without_updates = _with_present_images(desired, existing, updated)
     tried = try_release(client, without_updates, headers, options, reporter, is_dry_run=True)
     for name, spec in updated.items():
@@ -60,6 +61,15 @@ def choose_images(
         if not is_chosen and options.ask is not None and options.ask(f"Keep the present image of {name}?"):
             keep_pinned_image(existing[name]["Spec"], spec)
     return notes
+
+
+def _moved_stores(
+    desired: DesiredStack, existing: Mapping[str, api.Service], options: DeployOptions
+) -> dict[str, api.ServiceSpec]:
+    if not options.is_safe:
+        return {}
+    known = {spec["Name"]: spec for spec in desired.services if spec["Name"] in existing}
+    return {name: spec for name, spec in known.items() if _is_store_with_moved_tag(existing[name]["Spec"], spec)}
 
 
 def _pull_policies(desired: DesiredStack) -> dict[str, str]:

@@ -5,6 +5,7 @@ from pyswarm.client.compose.names import service_name
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import desired_stack
+from pyswarm.client.deployment.moved_tags import keep_chosen_images
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import with_cluster_settings
 from pyswarm.client.deployment.reporter import Reporter
@@ -37,8 +38,8 @@ def spec_from_files(
         return builds
 
     builds = across_managers(client, upload, "The command has not run.", reporter.warn)
-    headers = prepare_services(
-        client, [spec], services_by_name(client, desired.name), builds.services, options, reporter
-    )
+    existing = services_by_name(client, desired.name)
+    headers = prepare_services(client, [spec], existing, builds.services, options, reporter)
+    keep_chosen_images(desired, existing, settings)
     create_objects(client, desired, reporter)
     return spec, headers[spec["Name"]]

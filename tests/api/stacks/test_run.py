@@ -121,3 +121,16 @@ async def test_own_errors_have_the_exit_code_125(pyswarm: PyswarmCli, cluster: M
     assert (refused.exit, refused.stdout) == (125, "")
     assert message in refused.stderr
     assert names(cluster) == ["shop_web"]
+
+
+async def test_job_from_the_files_keeps_a_databases_image_as_a_deployment_does(pyswarm, engine, jobs, tmp_path):
+    def publish(digit: str) -> None:
+        engine.responses["/distribution/postgres:17/json"] = {"Descriptor": {"digest": f"sha256:{digit * 64}"}}
+
+    (tmp_path / "shop/compose.yaml").write_text("services: {db: {image: 'postgres:17', pull_policy: missing}}")
+    await pyswarm("update", "--release-policy=safe")
+    publish("1")
+    await pyswarm("stack", "deploy", "--detach")
+    publish("2")
+    await pyswarm("stack", "run", "-c", "compose.yaml", "db", "psql")
+    assert [job.task.container.image[-1] for job in jobs] == ["1", "1"]

@@ -30,7 +30,7 @@ from manager.queries.tasks import counts_as_running, host_of, is_dirty, is_live,
 from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import View
 from manager.storage.volumes import findings
-from manager.storage.volumes.unnamed import of_used_data
+from manager.storage.volumes.unnamed_findings import of_used_data
 from manager.teams import policy
 from manager.trials.canary import awaited
 from manager.workloads.cron_findings import of_cron_job

@@ -54,24 +54,38 @@ def plan_stack(
     headers = prepare_services(client, resolved, existing, builds.services, options, reporter)
     for note in choose_images(client, desired, existing, headers, options, reporter):
         reporter.warn(note)
-    tried = try_release(client, desired, headers, options, reporter, is_dry_run=True) if options.has_releases else None
-    release = tried.get("Release") if tried else None
+    tried = None
+    if options.has_releases:
+        tried = try_release(client, desired, headers, options, reporter, is_dry_run=True)
     warn_of_deployment(client, desired, existing, new_plans(tried, options), options, reporter, others=known)
-    for text in early_removals(release):
-        reporter.warn(text)
-    ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun))} for noun in NOUNS}
-    objects = list(_new_objects(client, desired, ids, bool(tried)))
-    networks = network_names(client) if existing else {}
-    changed = _services(client, desired, existing, ids, networks, options.prune, show_values)
-    for finding in release_findings(client, desired.name) if tried else ():
-        if finding["Severity"] == "progress":
-            reporter.warn(f"note: {finding['Message']}")
-    for note in backup_notes(tried) if tried else ():
-        reporter.warn(note)
+    if tried:
+        for note in _release_notes(client, desired.name, tried):
+            reporter.warn(note)
     if options.ttl is not None:
         reporter.warn(ttl_note(desired.name, options.ttl))
-    lines = [*needed_builds, *objects, *changed, *(_repeated_runs(tried, existing) if tried else ())]
-    return [*lines, *plan_lines(release)] if lines else []
+
+    ids = {noun: _ids_by_name(client, noun) for noun in NOUNS}
+    networks = network_names(client) if existing else {}
+    lines = list(needed_builds)
+    lines += _new_objects(client, desired, ids, bool(tried))
+    lines += _services(client, desired, existing, ids, networks, options.prune, show_values)
+    if tried:
+        lines += _repeated_runs(tried, existing)
+    if tried and lines:
+        lines += plan_lines(tried.get("Release"))
+    return lines
+
+
+def _release_notes(client: Client, stack: str, tried: api.ReleaseResult) -> Iterator[str]:
+    yield from early_removals(tried.get("Release"))
+    for finding in release_findings(client, stack):
+        if finding["Severity"] == "progress":
+            yield f"note: {finding['Message']}"
+    yield from backup_notes(tried)
+
+
+def _ids_by_name(client: Client, noun: str) -> dict[str, str]:
+    return {item["Spec"]["Name"]: item["ID"] for item in client.get(files_path(noun))}
 
 
 def _repeated_runs(response: api.ReleaseResult, existing: Mapping[str, api.Service]) -> Iterator[str]:

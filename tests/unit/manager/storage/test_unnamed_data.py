@@ -28,7 +28,7 @@ from manager.diagnosis import Severity, of_service
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.storage.volumes import commands
-from manager.storage.volumes.unnamed import of_left_data
+from manager.storage.volumes.unnamed_findings import of_left_data
 from tests.support.memory.volume_cluster import mount
 from tests.unit.manager.control.releases.site import app
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes, with_task

@@ -124,20 +124,25 @@ async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is
     for browser.node.host in hosts:
         assert POST in await browser.get(path)
 
-    def nodes() -> list[str]:
-        """Return the names of the nodes that run tasks which can move to another node."""
-        return [
-            name for each in ("vote_worker", "vote_vote", "blog_wordpress") for name in node_names(applications, each)
-        ]
+    def has_moved(service: str, replicas: int) -> bool:
+        nodes = node_names(applications, service)
+        return lost not in nodes and len(nodes) == replicas
 
     lost = next(name for name in ("w1", "w2") if name in node_names(applications, "vote_vote"))
     assert lost in node_names(applications, "blog_wordpress")
     applications.host(lost).poweroff()
     remaining = [host for host in hosts if host.name != lost]
-    wait_for("the lost tasks have been replaced", ignoring_errors(lambda: lost not in nodes() and len(nodes()) == 5))
+    vote_has_moved = ignoring_errors(lambda: has_moved("vote_worker", 1) and has_moved("vote_vote", 2))
+    wait_for("the tasks without data have been replaced", vote_has_moved)
     for host in remaining:
         Voter().vote(host.address, "dogs")
     for host in remaining:
         wait_for_result(host.address, "cats: 1, dogs: 3")
     for browser.node.host in remaining:
+        assert POST in await browser.get(path)
+
+    # This replica waits five minutes for the node that has its unnamed volume. The other one has served meanwhile.
+    assert not has_moved("blog_wordpress", 2)
+    wait_for("WordPress has been replaced", ignoring_errors(lambda: has_moved("blog_wordpress", 2)), timeout=420)
+    for browser.node.host in remaining * 2:
         assert POST in await browser.get(path)

@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from core.errors import Unavailable
-from core.model import LogLine, Mount, Secret, Task, TaskState, Volume, VolumeAction
+from core.model import LogLine, Mount, Release, Secret, Task, TaskState, Volume, VolumeAction
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
@@ -332,9 +332,18 @@ async def test_error_after_the_watch_is_not_preceded_by_a_success(shop: Shop):
     await shop.pyswarm(*shop.command)
     task, _ = (task for task in shop.cluster.store.tasks() if task.service_name == "shop_once")
     status = replace(task.status, state=TaskState.FAILED, err="task: non-zero exit (1)")
-    await shop.cluster.write(lambda tx: tx.change(tx.task(task.id), status=status))
     shop.file.write_text(json.dumps({"services": services | {"web": {"image": "app:2"}}}))
-    failed = await shop.pyswarm.run(*shop.command)
+    has_begun = asyncio.Event()
+
+    def note_release(commit) -> None:
+        if any(isinstance(event.object, Release) and event.object.number == 3 for event in commit.events):
+            has_begun.set()
+
+    shop.cluster.store.watch(note_release)
+    deploying = asyncio.create_task(shop.pyswarm.run(*shop.command))
+    await has_begun.wait()  # the release would start a replica that has crashed before
+    await shop.cluster.write(lambda tx: tx.change(tx.task(task.id), status=status))
+    failed = await deploying
     assert (failed.exit, "succeeded" in failed.stdout) == (1, False)
     assert "shop did not come up:\nshop_once: " in failed.stderr
     assert failed.stderr.endswith("Release 3 has passed its watch, so its changes stay\n")

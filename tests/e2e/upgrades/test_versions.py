@@ -53,7 +53,7 @@ def test_cluster_is_updated_node_by_node_while_it_is_used(released: Cluster, ver
     with load_on([(host.address, PORT) for host in released.hosts]) as load, Requests(released) as requests:
         for host in released.hosts:
             requests.avoid(host.name)
-            _update(released, host)
+            _update(released, host, versions[host.name])
             released.wait_ready(len(released.hosts))
             for manager in ("m1", "m2", "m3"):  # this version's command also works with the releases
                 listed = partial(released.pyswarm, manager, "service", "ps", "web", check=False)
@@ -125,12 +125,15 @@ class Requests:
             self.failures.append(f"{manager}: {name}: {error!r}")
 
 
-def _update(cluster: Cluster, host: Host) -> None:
-    """Restart the daemon with this version, and wait until it has replaced the relay."""
+def _update(cluster: Cluster, host: Host, release: Release) -> None:
+    """Restart the daemon with this version, and wait for its relay. That of 0.5.0 has the same version, and stays."""
     old_relay = _relays(host)
     cluster.stop_daemon(host.name)
     cluster.start_daemons(host.name)
-    wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
+    if release == RELEASE_0_5:
+        assert _relays(host) == old_relay
+    else:
+        wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
 
 
 def _kernel_forwards(host: Host) -> bool:

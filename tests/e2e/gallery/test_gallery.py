@@ -7,20 +7,18 @@ import os
 import re
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
 from tests.e2e.gallery.changes import CHANGES, CODE_CHANGE, Change
+from tests.e2e.gallery.programs import SERVERS, cluster_with
 from tests.e2e.gallery.stacks import STACKS, Stack
 from tests.e2e.gallery.trial import Outcome, Trial
 from tests.e2e.gallery.visitor import Request
-from tests.support.lab.cluster import Cluster, new_hosts
-from tests.support.lab.images import build_images, load_images
+from tests.support.lab.cluster import Cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3600)]
 
-_BASE_IMAGE = str(Path(__file__).parent / "servers")
 _AT_A_TIME = int(os.environ.get("PYSWARM_GALLERY_STACKS", "3"))
 _FIRST_PORT = 8100
 _SHOWN_FAILURES = 20
@@ -30,10 +28,7 @@ Trials = dict[tuple[str, str], tuple[Trial, Future[Outcome]]]
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    build_images(_BASE_IMAGE)
-    with new_hosts(managers=1, workers=1, on_disk=True) as cluster:
-        load_images(cluster, {host.name: [_BASE_IMAGE] for host in cluster.hosts})
-        cluster.form_with_defaults()
+    with cluster_with(SERVERS, workers=1) as cluster:
         yield cluster
 
 

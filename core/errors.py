@@ -134,12 +134,24 @@ class NotLeader(Unavailable):
 
 
 class NoQuorum(Unavailable):
-    def __init__(self, reachable: int, members: int) -> None:
+    """Too few managers respond to this one. `others_run` is true if enough of them are known to run nevertheless."""
+
+    def __init__(self, reachable: int, members: int, others_run: bool = False) -> None:
+        if others_run:
+            advice = (
+                "The others may only be slow: try again in a moment, or on another manager. If this lasts, check the "
+                "managers' load, disks and network"
+            )
+        else:
+            advice = (
+                "Try another manager, in case only this one is cut off. Start or reconnect the missing managers. Only "
+                "if all missing managers have stopped and none can be recovered, run `pyswarm init "
+                "--force-new-cluster` on one remaining manager: a missing manager that still runs could form a second "
+                "cluster"
+            )
         super().__init__(
             f"the cluster has lost its quorum: {reachable} of {members} managers can be reached and "
-            f"{members // 2 + 1} are needed. Start or reconnect the missing managers. Only if all missing managers "
-            "have stopped and none can be recovered, run `pyswarm init --force-new-cluster` on one remaining manager: "
-            "a missing manager that still runs could form a second cluster"
+            f"{members // 2 + 1} are needed. {advice}"
         )
 
 

@@ -67,21 +67,25 @@ class ClusterView:
         return len(self.configuration.voters - self.status.unresponsive) < self.configuration.quorum()
 
     def no_leader(self) -> PyswarmError:
-        if not self.status.leader and self.count_reachable() < self.configuration.quorum():
+        if not self.status.leader and not self.has_quorum():
             return self.no_quorum()
         return NotLeader("" if self.status.leader == self.own.node_id else self.leadership.leader_addr)
 
     def no_response(self) -> PyswarmError:
         """Return why a read was not confirmed in time."""
         self.check_running()
-        if self.count_reachable() < self.configuration.quorum():
+        if not self.has_quorum():
             return self.no_quorum()
         if not self.status.leader:
             return self.no_leader()
         return Unavailable(f"the leader, {self.leadership.leader_addr}, does not answer; try again in a moment")
 
     def no_quorum(self) -> NoQuorum:
-        return NoQuorum(self.count_reachable(), len(self.configuration.voters))
+        # Within seconds, the stream to a dead host closes, and a leader without a quorum steps down.
+        voters = self.configuration.voters
+        is_connected = sum(map(self.linked, voters)) >= self.configuration.quorum()
+        follows_leader = bool(self.status.leader) and not self.status.is_leader
+        return NoQuorum(self.count_reachable(), len(voters), others_run=is_connected or follows_leader)
 
     def reachable(self, node_id: str) -> bool:
         return self.linked(node_id) and node_id not in self.status.unresponsive

@@ -10,7 +10,16 @@ import grpc
 from google.protobuf.message import Message
 
 from core.codec import decode, encode
-from core.errors import MAY_BE_MADE, FailedPrecondition, PyswarmError, Unavailable, UnknownOutcome, Untrusted
+from core.errors import (
+    MAY_BE_MADE,
+    FailedPrecondition,
+    NoQuorum,
+    NotLeader,
+    PyswarmError,
+    Unavailable,
+    UnknownOutcome,
+    Untrusted,
+)
 from core.levels import LEVEL
 from core.model import LogLine, LogOptions
 from core.transport.rpc import error_of, was_answered
@@ -161,6 +170,10 @@ def _handler(control: LeaderApi, rpc: str) -> Callable[[Message, Context], Corou
 
     async def respond(request: Message, context: Context) -> Message:
         call = next(call for call in calls if call.matches(request))
-        return call.respond(await call.run(control, **call.arguments(request)))
+        try:
+            return call.respond(await call.run(control, **call.arguments(request)))
+        except NoQuorum:
+            # The other managers may have a quorum without this one, so the caller must judge by its own view.
+            raise NotLeader from None
 
     return respond

@@ -126,11 +126,10 @@ def lose_two_managers(cluster: Cluster, runbook: Runbook) -> None:
     for name in ("m2", "m4"):
         cluster.host(name).poweroff()
     wait_for(
-        "the quorum is lost",
-        lambda: "1 of 3 managers can be reached" in cluster.pyswarm("m1", "node", "ls", check=False),
+        "the connections to the other managers have closed",
+        lambda: "`pyswarm init --force-new-cluster`" in cluster.pyswarm("m1", "node", "ls", check=False),
     )
-    output = cluster.pyswarm("m1", "node", "ls", check=False)
-    assert "`pyswarm init --force-new-cluster`" in output
+    assert "1 of 3 managers can be reached" in cluster.pyswarm("m1", "node", "ls", check=False)
     assert "1 of 3 managers can be reached" in cluster.pyswarm("m1", "info")
     refused = cluster.pyswarm("m1", "service", "scale", "-d", "web=5", check=False)
     assert "1 of 3 managers can be reached" in refused

@@ -92,6 +92,24 @@ def test_slow_leader_does_not_report_a_lost_quorum() -> None:
     assert type(leading("abcde", unresponsive="e").no_response()) is Unavailable
 
 
+def test_leader_that_gets_responses_has_its_quorum_while_its_streams_reopen() -> None:
+    assert type(leading("a").no_response()) is Unavailable
+
+
+@pytest.mark.parametrize(
+    ("member", "is_advised"),
+    [
+        pytest.param(leading("abcde", unresponsive="bcde"), False, id="stalled leader"),
+        pytest.param(view(Status(5, "", False, 0, frozenset("cde")), "abc"), False, id="slow voter"),
+        pytest.param(view(Status(5, "b", False, 0), "ab"), False, id="follower of a leader"),
+        pytest.param(leading("ab", unresponsive="cde"), True, id="leader without connections"),
+        pytest.param(view(Status(5, "", False, 0), "ab"), True, id="candidate without connections"),
+    ],
+)
+def test_new_cluster_is_not_advised_while_the_quorum_may_hold(member: ClusterView, is_advised: bool) -> None:
+    assert ("--force-new-cluster" in member.no_response().message) == is_advised
+
+
 def test_stopped_member_reports_the_reason_for_its_stop() -> None:
     state = leading("abcde")
     state.failure = ShuttingDown()

@@ -268,13 +268,29 @@ async def test_error_has_the_address_of_an_unreachable_leader(cluster: Cluster):
 
 
 @waits(leader_wait=0.05)
-async def test_follower_passes_on_the_error_of_a_leader_without_a_quorum(cluster: Cluster, world: ControlWorld):
+async def test_follower_with_a_quorum_does_not_report_that_its_leader_has_none(cluster: Cluster, world: ControlWorld):
     async def no_quorum(command: bytes, request_id: bytes) -> int:
         raise NoQuorum(1, 3)
 
     world.consensus.propose = no_quorum
-    with pytest.raises(Unavailable, match="1 of 3 managers can be reached and 2 are needed"):
+    with pytest.raises(NotLeader, match="the cluster has no leader"):
         await cluster.control.create_service(make_spec(), b"1")
+
+
+async def test_write_that_a_leader_without_a_quorum_refuses_goes_to_the_next_one(cluster: Cluster, world: ControlWorld):
+    async def no_quorum(command: bytes, request_id: bytes) -> int:
+        raise NoQuorum(1, 3)
+
+    async def elect(*_: object) -> None:
+        cluster.follow(successor)
+
+    successor = await cluster.add_leader()
+    await world.create("web")
+    await successor.world.create("web")
+    world.consensus.propose = no_quorum
+    cluster.control._wait_for_new_leader = elect
+    await cluster.control.remove_service("web")
+    assert successor.world.store.service_by_name("web") is None
 
 
 async def test_calls_work_after_the_followers_certificate_is_replaced(cluster: Cluster):

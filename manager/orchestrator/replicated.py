@@ -202,7 +202,8 @@ def _keep_lowest(replicas: int, filled: set[int], slots: dict[int, Sequence[Task
 def removal_order(view: View, service: Service, filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:
     """Yield slots in the order in which scaling down removes them.
 
-    Slots whose tasks have failed come first. A slot that keeps the volume of the former single replica comes last.
+    Slots whose tasks have failed, or whose nodes are down, come first. A slot that keeps the volume of the former
+    single replica comes last.
     """
     members = (member for member in members_of(view, service) if can_bind(view, member))
     kept = {slot for member in members for slot in own_slots(view, member)} & filled
@@ -212,13 +213,18 @@ def removal_order(view: View, service: Service, filled: set[int], slots: dict[in
 
 
 def _has_failed(view: View, tasks: Sequence[Task]) -> bool:
-    """Return whether no task of a slot serves, or starts for the first time on a node."""
-    for task in tasks:
-        condition = condition_of(view, task)
-        is_first_start = condition is Condition.STARTING and bool(task.node_id) and task.failures is None
-        if is_first_start or condition is Condition.SERVING:
-            return False
-    return True
+    """Return whether no task of a slot serves, or starts for the first time on a node.
+
+    The replacement of a task whose node is down is no first start.
+    """
+    live = [(task, condition_of(view, task)) for task in tasks if is_live(task)]
+    conditions = {condition for _, condition in live}
+    if Condition.SERVING in conditions:
+        return False
+    if conditions & {Condition.SILENT, Condition.GONE}:
+        return True
+    starting = (task for task, condition in live if condition is Condition.STARTING)
+    return not any(task.node_id and task.failures is None for task in starting)
 
 
 def _scale_down_order(filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:

@@ -250,3 +250,16 @@ def test_router_of_a_silent_node_gets_no_replacement_that_the_node_would_not_kno
     assert [task.id for task in cluster.live(cluster.router.id)] == [task.id for task in before]
     cluster.wait(2)
     assert len(set(cluster.router_nodes()) - {before[0].node_id}) == len(before)
+
+
+@pytest.mark.parametrize("position", range(3))
+def test_healthy_routers_stay_when_a_lost_node_lowers_their_number(position: int) -> None:
+    cluster = RouterCluster(3).with_route()
+    cluster.write(lambda tx: [tx.change(node, role=Role.MANAGER) for node in list(tx.nodes())])
+    cluster.settle()
+    cluster.run_agents()
+    tasks = cluster.live(cluster.router.id)
+    cluster.miss_heartbeats(tasks.pop(position).node_id)
+    cluster.wait(301)
+    assert cluster.router.spec.replicas == 2
+    assert [task.id for task in cluster.live(cluster.router.id)] == [task.id for task in tasks]

@@ -196,6 +196,19 @@ def test_scaling_down_takes_a_failed_task_before_one_of_the_fullest_node():
     assert site.wanted("worker") == others
 
 
+@pytest.mark.parametrize("node_id", ["node-0", "node-1", "node-2"])
+@pytest.mark.parametrize("seconds", [0, 60])
+def test_scaling_down_takes_the_task_of_a_down_node_first(node_id, seconds):
+    site = three_nodes()
+    site.deploy(web("web:1", 3))
+    site.stall(node_id)
+    site.wait(seconds)
+    others = [task_id for task_id in site.serving("web") if site.task(task_id).node_id != node_id]
+    service = site.named("web")
+    site.update(service.id, replace(service.spec, replicas=2))
+    assert site.wanted("web") == others
+
+
 def test_switch_keeps_the_old_tasks_while_a_new_one_is_silent():
     site = three_nodes()
     site.deploy(web("slow:1"))

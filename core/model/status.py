@@ -251,7 +251,7 @@ class ContainerStatus:
     had_clients: bool = False
     """Whether clients still sent data on open connections when the task had to stop."""
     was_interrupted: bool = False
-    """Whether its engine, its host or a user has ended it. Set only under the policy `safe`."""
+    """Whether its engine, its host or a user has ended it."""
     stop_signal: str = ""
     """The signal that the spec or the image's `STOPSIGNAL` names; empty if neither does."""
     has_own_init: bool = False

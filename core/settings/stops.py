@@ -2,6 +2,9 @@
 
 from enum import StrEnum
 
+INTERRUPTED = "its engine has stopped it, as at a shutdown or for `docker stop`"
+"""The reason for a stop that no manager has requested."""
+
 
 class StopReason(StrEnum):
     ENDED = "ended"

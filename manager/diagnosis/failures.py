@@ -147,8 +147,6 @@ def _severity(view: View, slot: _Failed, now: int) -> Severity:
         return Severity.ERROR
     if not is_live(newest) or is_fault_of_the_host(last) or is_on_down_node(view, newest):
         return Severity.NOTE
-    if last.status.was_interrupted and last.status.state is TaskState.COMPLETE:
-        return Severity.NOTE
     if not counts_as_running(view, newest):
         return Severity.ERROR
     age, before = now - newest.meta.updated_at, run_time(last.status)

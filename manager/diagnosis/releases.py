@@ -3,9 +3,11 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.model import Release, Service
+from core.model import Node, NodeState, Release, Service, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
+from core.settings.stops import StopReason
+from manager.diagnosis.remedies import failed_at, was_ended_by_host
 from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
 from manager.queries.releases import (
     changed_services,
@@ -53,12 +55,40 @@ def of_expiries(view: View, now: int) -> Iterator[Finding]:
 
 
 def suspected_release(view: View, service: Service, began_at: int) -> Release | None:
-    """Return the stack's last change, if it has succeeded within an hour before a problem began at `began_at` (ns)."""
+    """Return the stack's last change, if it has succeeded within an hour before a problem began at `began_at` (ns).
+
+    Return None if a node has failed since the release began. That is the likelier cause, and a rollback can do harm.
+    """
     release = last_change(releases_of(view, service.spec.labels.get(STACK, "")))
     if release is None or release.state != State.SUCCEEDED or not release.previous:
         return None
     ended_at = release.ended_at or release.meta.updated_at
-    return release if release.meta.created_at <= began_at < ended_at + ROLLBACK_WARNING else None
+    if not release.meta.created_at <= began_at < ended_at + ROLLBACK_WARNING:
+        return None
+    return None if _has_node_failed_since(view, release) else release
+
+
+def _has_node_failed_since(view: View, release: Release) -> bool:
+    """Return whether any node has failed, because a stack can depend on services of other stacks."""
+    since = release.meta.created_at
+    if any(_went_away(node, since) for node in view.nodes()):
+        return True
+    # Only the tasks show a quick reboot, a restart of an engine, or a node that was removed.
+    services = services_of(view, release.stack).values()
+    tasks = (task for service in services for task in view.tasks_of_service(service.id))
+    return any(_was_lost(task, since) for task in tasks)
+
+
+def _went_away(node: Node, since: int) -> bool:
+    if node.status.state is NodeState.UNKNOWN:  # a lost leader has this state before it counts as down
+        return True
+    return max((node.status.down_since, *node.returned_at)) >= since
+
+
+def _was_lost(task: Task, since: int) -> bool:
+    if task.stop_reason in (StopReason.NODE_DOWN, StopReason.NODE_REMOVED):
+        return task.meta.updated_at >= since
+    return was_ended_by_host(task) and failed_at(task) >= since
 
 
 def since_release(finding: Finding, release: Release) -> Finding:

@@ -19,13 +19,14 @@ from core.model import (
     TeamSpec,
 )
 from core.settings.labels import STACK
+from core.settings.stops import INTERRUPTED
 from core.settings.teams import limits_of
 from core.units import format_duration, format_size
 from core.words import pluralize
 from manager.queries.finding import Remedy
 from manager.queries.ingress_network import ingress_bindings
 from manager.queries.pressure import named
-from manager.queries.tasks import host_of, is_dirty, was_evicted
+from manager.queries.tasks import host_of, is_dirty, is_interrupted_server, was_evicted
 from manager.queries.teams import team_of
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
@@ -90,8 +91,14 @@ _KEYS_IN_FILE = {
 }
 """The keys that replace these commands for a stack's service, because its next deployment would undo them."""
 _OUT_OF_MEMORY = Remedy("the service has no memory limit, so {host} probably lacks memory; to set one", _SET_MEMORY)
+_OOM = "(OOM)"
 _POWER_LOSS = "its host lost power or was restarted"
 _REMOVED = "was removed, but not by pyswarm"
+_EXIT_CODES_OF_A_STOP = (0, 130, 131, 137, 143, 255)
+"""A clean exit, SIGINT, SIGQUIT, SIGKILL, SIGTERM, and the engine's code for an exit that it has missed."""
+_CHECK_THE_ENGINE = (
+    "the service needs no change; unless a user has stopped the container, run `journalctl --unit docker` on {host}"
+)
 _EXIT_CODES = {
     "(126)": "that a command is not executable",
     "(127)": "that a command or library was not found",
@@ -125,7 +132,7 @@ _REMEDIES: dict[str, str | Remedy] = {
     "that have it, or publish the port without mode=host",
     "protocol not supported": "run `modprobe sctp` on {host}, or publish the port without mode=host: the engine can "
     "publish SCTP ports only if the kernel has SCTP sockets",
-    "(OOM)": _OUT_OF_MEMORY,
+    _OOM: _OUT_OF_MEMORY,
     "unhealthy container": Remedy(
         "correct the health check or the program; if the program starts slowly", _SET_START_PERIOD
     ),
@@ -143,12 +150,16 @@ _REMEDIES: dict[str, str | Remedy] = {
 
 def has_failed(task: Task) -> bool:
     """If the restart condition is `any`, or the task was interrupted, exit code 0 also counts as a failure."""
-    if task.status.was_interrupted:
+    if is_interrupted_server(task):
         return True
     if task.status.state is TaskState.COMPLETE:
         policy = task.spec.restart or RestartPolicy()
         return task.job_iteration is None and policy.condition is RestartCondition.ANY
     return task.status.state in _FAILURES
+
+
+def has_succeeded(task: Task) -> bool:
+    return task.status.state is TaskState.COMPLETE and not has_failed(task)
 
 
 def recent_failures(view: View, service: Service, now: int) -> list[Task]:
@@ -176,6 +187,8 @@ def describe(failed: Sequence[Task], now: int, number: int = 0, since: int = 0) 
 def reason_of(task: Task) -> str:
     if task.status.state is TaskState.ORPHANED:
         return task.status.message
+    if was_stopped_by_engine(task) and has_failed(task):
+        return INTERRUPTED if task.status.err in ("", INTERRUPTED) else f"{task.status.err}: {INTERRUPTED}"
     if task.status.state is TaskState.COMPLETE and has_failed(task):
         return task.status.err or _ENDING_COMMAND
     meaning = _EXIT_CODES.get(task.status.err.removeprefix("task: non-zero exit "))
@@ -189,7 +202,20 @@ def is_fault_of_the_host(task: Task) -> bool:
     """Return whether the task's failure says nothing about the next task."""
     if task.is_excused or task.is_leaving or was_evicted(task):
         return True
-    return any(part in task.status.err for part in (_POWER_LOSS, _REMOVED))
+    return was_ended_by_host(task)
+
+
+def was_ended_by_host(task: Task) -> bool:
+    """Return whether a power loss, a reboot, the engine or a user of the host has ended the task."""
+    return was_stopped_by_engine(task) or any(part in task.status.err for part in (_POWER_LOSS, _REMOVED))
+
+
+def was_stopped_by_engine(task: Task) -> bool:
+    """Return whether the task has ended because of its engine's signal. It may also crash long after a SIGHUP."""
+    container = task.status.container
+    if container is None or not container.was_interrupted or container.exit_code not in _EXIT_CODES_OF_A_STOP:
+        return False
+    return not any(part in task.status.err for part in (_POWER_LOSS, _OOM))
 
 
 def unserved_ports(view: View, service: Service) -> dict[str, str]:
@@ -279,6 +305,8 @@ def lacked_host_memory(view: View, task: Task) -> bool:
 
 
 def _template(task: Task) -> str | Remedy:
+    if was_stopped_by_engine(task):
+        return _CHECK_THE_ENGINE
     if task.status.state is TaskState.COMPLETE and not task.status.err:
         return _RUN_ONCE if STACK in task.spec.container.labels else _USE_A_JOB
     if _FULL_DISK in task.status.err.lower() or task.status.shortage in (Shortage.DISK, Shortage.INODES):

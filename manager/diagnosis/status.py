@@ -10,7 +10,7 @@ from core.limits import MAX_FAILURES
 from core.model import Service, ServiceMode, Task, TaskState, UpdateState
 from manager.diagnosis.counts import TaskCounts, count_tasks
 from manager.diagnosis.moves import stuck_successors
-from manager.diagnosis.remedies import has_failed
+from manager.diagnosis.remedies import has_failed, has_succeeded, reason_of, was_stopped_by_engine
 from manager.diagnosis.service import of_service
 from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.restart import is_filled
@@ -176,7 +176,7 @@ def _slots(view: View, service: Service, now: int) -> list[Slot]:
             and task.status.state <= TaskState.REJECTED
             and task.job_iteration == iteration
             and (mode.is_job or not is_dirty(view, task, service))
-            and (_has_succeeded(task) or _has_usable_node(view, task))
+            and (has_succeeded(task) or _has_usable_node(view, task))
         ]
         if not tasks:
             continue
@@ -194,10 +194,6 @@ def _has_usable_node(view: View, task: Task) -> bool:
     return condition_of(view, task) in RUNS and runs_to_its_end(view, task)
 
 
-def _has_succeeded(task: Task) -> bool:
-    return task.status.state is TaskState.COMPLETE and not has_failed(task)
-
-
 def _slot(view: View, service: Service, tasks: Sequence[Task], stored: Sequence[Task], now: int) -> Slot:
     """`tasks` are those of the slot's `stored` tasks that count, from the oldest to the newest."""
     task = _current(view, service, tasks)
@@ -206,7 +202,7 @@ def _slot(view: View, service: Service, tasks: Sequence[Task], stored: Sequence[
         is_up = False  # an unhealthy member keeps running
     # After a return to an earlier spec, a task that had this spec long ago does not decide the result.
     is_final = is_dead(task) and (service.spec.mode.is_job or newest(stored) is task)
-    if is_up or (is_final and _has_succeeded(task)):
+    if is_up or (is_final and has_succeeded(task)):
         return Slot(task, True, "", False, 0, False)
     # After a rollback, the slot also has tasks from before the update. Only the last one that ended counts.
     ended = [other for other in tasks if is_dead(other)]
@@ -228,6 +224,8 @@ def _current(view: View, service: Service, tasks: Sequence[Task]) -> Task:
 
 def _why_ended(task: Task) -> str:
     """Return an empty string if a manager has stopped the task."""
+    if was_stopped_by_engine(task):
+        return reason_of(task)
     return task.status.err or (_EXITED_WITH_0 if task.status.state is TaskState.COMPLETE else "")
 
 

@@ -20,6 +20,7 @@ from manager.queries.tasks import (
     in_order,
     is_dead,
     is_dirty,
+    is_interrupted_server,
     is_wanted,
     neighbours,
     newest,
@@ -65,13 +66,13 @@ def may_replace(view: View, service: Service, task: Task, now: int) -> bool:
     policy = policy_of(service)
     if policy.condition is RestartCondition.NONE:
         return False
-    if not ended_by_itself(task) or task.status.was_interrupted:
+    if not ended_by_itself(task) or is_interrupted_server(task):
         return True
     if policy.condition is RestartCondition.ON_FAILURE and task.status.state is TaskState.COMPLETE:
         return False
     if not policy.max_attempts:
         return True
-    attempts = [time for ended, time in _restarts(view, task, now) if not ended.status.was_interrupted]
+    attempts = [time for ended, time in _restarts(view, task, now) if not is_interrupted_server(ended)]
     if policy.window:
         attempts = [time for time in attempts if time > now - policy.window]
     return len(attempts) < policy.max_attempts
@@ -160,7 +161,8 @@ def delay_end(view: View, service: Service, task: Task, now: int) -> int:
 def _restarts(view: View, task: Task, now: int) -> list[tuple[Task, int]]:
     """Return the ended task and the time (ns) of each restart in the slot of `task`, with its spec version.
 
-    A new task for a changed spec or for a new run of a job is no restart. A sidecar's restarts count in each group.
+    A new task for a changed spec or for a new run of a job is no restart, nor is one that a deployment starts after a
+    crash. A sidecar's restarts count in each group.
     """
     tasks = in_order(other for other in neighbours(view, task) if other.main == task.main)
     return [
@@ -169,6 +171,7 @@ def _restarts(view: View, task: Task, now: int) -> list[tuple[Task, int]]:
         if after.spec_version == task.spec_version
         and ended_by_itself(before)
         and before.spec == after.spec
+        and not (before.is_excused and before.spec_version != after.spec_version)
         and before.job_iteration == after.job_iteration
     ]
 

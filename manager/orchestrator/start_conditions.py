@@ -13,7 +13,16 @@ from core.model import (
 )
 from core.settings.service import settings_of
 from manager.queries.conditions import RUNS, Condition, condition_of
-from manager.queries.tasks import ended_by_itself, is_dirty, is_live, is_wanted, iteration_of, newest, replicas_of
+from manager.queries.tasks import (
+    ended_by_itself,
+    is_dirty,
+    is_interrupted_server,
+    is_live,
+    is_wanted,
+    iteration_of,
+    newest,
+    replicas_of,
+)
 from manager.state.store import View
 
 _GOALS = {
@@ -79,7 +88,7 @@ def _runs(view: View, task: Task, may_be_unhealthy: bool) -> bool:
 def has_completed(view: View, service: Service) -> bool:
     """Return whether a task of the service has ended with exit code 0. For a job, each slot needs such a task."""
     if not service.spec.mode.is_job:
-        tasks = (task for task in view.tasks_of_service(service.id) if not task.status.was_interrupted)
+        tasks = (task for task in view.tasks_of_service(service.id) if not is_interrupted_server(task))
         return any(task.status.state is TaskState.COMPLETE and not is_dirty(view, task, service) for task in tasks)
     if service.spec.mode is ServiceMode.REPLICATED_JOB and len(view.slots(service.id)) < service.spec.completions:
         return False

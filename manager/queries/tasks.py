@@ -71,6 +71,11 @@ def ended_by_itself(task: Task) -> bool:
     return task.status.state in _BY_ITSELF
 
 
+def is_interrupted_server(task: Task) -> bool:
+    """Return whether a task with the defaults of `safe` was interrupted. Its exit code then says nothing."""
+    return task.status.was_interrupted and settings_of(task.spec).has_safe_defaults
+
+
 def run_time(status: TaskStatus) -> int:
     """Return for how long (ns) an ended task was in the state RUNNING."""
     return status.timestamp - status.started_at if status.started_at else 0

@@ -22,6 +22,7 @@ from core.settings.one_offs import is_one_off
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from core.settings.sidecars import IPC
+from core.settings.stops import INTERRUPTED
 from core.units import format_duration
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard, open_requests
 from worker.executor.backend import Backend
@@ -57,7 +58,6 @@ _END_TIMEOUT = 5.0
 """Seconds to wait for the end of a container after its hook was killed."""
 _FAILING_CHECK = "its health check fails"
 _HOST_RESTARTED = "its host lost power or was restarted"
-_INTERRUPTED = "its engine has stopped it, as at a shutdown or for `docker stop`"
 
 log = logger("worker.executor")
 
@@ -412,8 +412,7 @@ class ContainerController:
             code = container.ended.result()
             if code is None:
                 raise ContainerGone
-            is_safe = settings_of(self._task.spec).has_safe_defaults
-            self._was_interrupted = is_safe and (container.was_signalled or container.ended_with_host)
+            self._was_interrupted = container.was_signalled or container.ended_with_host
             self._record_exit(container, code)
             if code:
                 cause = _HOST_RESTARTED if container.ended_with_host else await self._containers.why_ended(container)
@@ -422,8 +421,8 @@ class ContainerController:
                 raise ExitError(code, cause or default_cause)
             if container.ended_with_host and self._task.job_iteration is None:
                 self._observed = dataclasses.replace(self._observed, reason=_HOST_RESTARTED)
-            elif self._was_interrupted:
-                self._observed = dataclasses.replace(self._observed, reason=_INTERRUPTED)
+            elif self._was_interrupted and settings_of(self._task.spec).has_safe_defaults:
+                self._observed = dataclasses.replace(self._observed, reason=INTERRUPTED)
         elif container.unhealthy.done() and not self._is_member:
             raise UnhealthyError(await self._containers.why_unhealthy(container))
 

@@ -7,6 +7,7 @@ import asyncio
 import dataclasses
 import os
 import signal
+from dataclasses import replace
 
 import pytest
 
@@ -21,6 +22,7 @@ from core.model import (
     TaskState,
     TmpfsOptions,
 )
+from manager.diagnosis.remedies import was_stopped_by_engine
 from tests.support.contract.cases import pid_of
 from tests.support.servers.engine_node import SLEEP, engine, make_task, node, node_on
 from tests.support.waiting import eventually
@@ -273,4 +275,6 @@ async def test_task_ends_if_a_restart_of_the_engine_stops_its_container(engine, 
     await node.run(task)
     engine.stop(signal.SIGTERM)
     engine.start()
-    assert (await node.until(task, TaskState.COMPLETE)).state in (TaskState.FAILED, TaskState.COMPLETE)
+    status = await node.until(task, TaskState.COMPLETE)
+    assert status.state in (TaskState.FAILED, TaskState.COMPLETE)
+    assert was_stopped_by_engine(replace(task, status=status))

@@ -94,6 +94,15 @@ async def test_status_names_a_restart_of_the_host(files: TaskFiles) -> None:
     assert not succeeded(TaskStatus(), starting, controller.observed, now=1).err
 
 
+async def test_stop_by_the_engine_is_recorded_under_the_policy_swarm_without_an_error(files: TaskFiles) -> None:
+    container = Container("c1", started=True, was_signalled=True)
+    container.end(0)
+    controller = controller_of(container, files)
+    await controller.wait()
+    assert controller.observed.container.was_interrupted
+    assert not controller.observed.reason
+
+
 async def test_may_run_is_true_until_the_container_has_stopped(files: TaskFiles) -> None:
     container = Container("c1", started=True)
     may_run = []

@@ -1,6 +1,6 @@
 """`explain` and `status`: the findings about the whole cluster, and its risks."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 import click
 
@@ -13,7 +13,17 @@ from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
-from pyswarm.client.texts.findings import ERROR, NOTE, RISKS, WARNING, by_nodes, indented, labelled, problems_in
+from pyswarm.client.texts.findings import (
+    ERROR,
+    NOTE,
+    RISKS,
+    WARNING,
+    by_nodes,
+    gaps_in,
+    indented,
+    labelled,
+    problems_in,
+)
 from pyswarm.common import api
 
 _FINDINGS = ApiPath[list[api.Finding]]("/pyswarm/findings")
@@ -31,7 +41,7 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
     if not everything:
         wanted.setdefault("severity", {ERROR: True, WARNING: True})
     try:
-        found = client.get(_FINDINGS, {"filters": wanted})
+        found, gaps = _read(client, wanted)
     except ApiError as error:
         if error.status != NOT_FOUND or error.kind:
             raise
@@ -40,10 +50,12 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
         ) from None
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))
+        for line in labelled(gaps):
+            print_text(line, err=True)
         return
-    for line in labelled(map(_with_subject, found)):
+    for line in labelled([*map(_with_subject, found), *gaps]):
         print_text(line)
-    if not found:
+    if not found and not gaps:
         print_text("no finding matches the filters" if filters else "nothing needs attention")
 
 
@@ -57,13 +69,15 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
 @click.pass_obj
 def status(client: Client, strict: bool, shown_as: str) -> None:
     client.require_level(LEVEL_0_4, "`pyswarm status`")
-    found = client.get(_FINDINGS, {"filters": {"severity": [ERROR, WARNING]}})
+    found, gaps = _read(client, {"severity": [ERROR, WARNING]})
     risks = client.get(ApiPath[list[api.Finding]](RISKS))
     if shown_as == "json":
-        click.echo(dump_json({"Findings": found, "Risks": risks}, indent=4))
+        not_inspected = [name for gap in gaps for name in gap["Services"]]
+        click.echo(dump_json({"Findings": found, "Risks": risks, "NotInspected": not_inspected}, indent=4))
     else:
+        present = [*map(_with_subject, found), *gaps]
         sections: dict[str, Iterable[api.Finding]] = {
-            "Now": map(_with_subject, found) if found else [{"Message": "nothing needs attention", "Severity": NOTE}],
+            "Now": present or [{"Message": "nothing needs attention", "Severity": NOTE}],
             "If a node fails": ({**item, "Message": f"{nodes}: {item['Message']}"} for nodes, item in by_nodes(risks)),
         }
         if precautions := [item for item in risks if item["Subject"]["Type"] == "cluster"]:
@@ -73,6 +87,13 @@ def status(client: Client, strict: bool, shown_as: str) -> None:
         raise click.exceptions.Exit(_HAS_ERRORS)
     if found or (strict and problems_in(risks)):
         raise click.exceptions.Exit(_HAS_WARNINGS)
+
+
+def _read(client: Client, filters: Mapping[str, object]) -> tuple[list[api.Finding], list[api.Finding]]:
+    """Return the findings that match, and the note about what was not inspected, if there is one."""
+    found = client.get(_FINDINGS, {"filters": filters, "gaps": True})
+    gaps = gaps_in(found)
+    return [item for item in found if item not in gaps], gaps
 
 
 def _with_subject(finding: api.Finding) -> api.Finding:

@@ -5,6 +5,7 @@ A release judges only the services that it changes, and does not wait for certif
 
 import time
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 
 from core.clock import SECOND
 from pyswarm.client.connection import Client
@@ -12,8 +13,10 @@ from pyswarm.client.deployment.explanations import problem_lines, read_explanati
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
+from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.deployment.waiting import not_up
 from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.lookups import objects_of
 from pyswarm.client.progress.report import Line
 from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import across_restarts
@@ -52,7 +55,7 @@ def await_outcome(
         judged = {name: items for name, items in found.items() if not (name in unchanged and _lacks_node(items))}
         pending = {name: [item for item in items if _is_pending(item)] for name, items in judged.items()}
         pending = {name: items for name, items in pending.items() if items}
-        failed = [name for name, items in judged.items() if any(map(_is_failure, items))]
+        failed = across_restarts(partial(_failed, client, stack, judged), advice, reporter.warn)
         if failed:
             raise OperationFailed(_failure(client, not_up(stack, None), failed, found))
         if not pending:
@@ -85,14 +88,26 @@ def _is_pending(finding: api.Finding) -> bool:
     return bool(finding.get("Undecided")) or (finding["Kind"] in _OF_A_START and finding["Severity"] != NOTE)
 
 
-def _is_failure(finding: api.Finding) -> bool:
-    """Return whether the finding is an error that the wait for a route will not resolve."""
-    return finding["Severity"] == ERROR and not (finding.get("Undecided") and finding["Kind"] != "failures")
+def _failed(client: Client, stack: str, found: _Findings) -> list[str]:
+    """Return the services with an error that is not worth a wait. Failures may be over if all tasks run again."""
+    errors = [(name, item) for name, items in found.items() for item in items if item["Severity"] == ERROR]
+    failed = {name for name, item in errors if not item.get("Undecided")}
+    crashed = {name for name, item in errors if item["Kind"] == "failures"}
+    if crashed - failed:
+        failed |= crashed - _running_services(client, stack)
+    return [name for name in found if name in failed]
+
+
+def _running_services(client: Client, stack: str) -> set[str]:
+    statuses = with_statuses(client, objects_of(client, "services", stack), stack)
+    return {name for name, (_, status) in statuses.items() if status["Phase"] == "running"}
 
 
 def _waiting_text(finding: api.Finding) -> str:
     if "URL" in finding:
         return f"waiting for {finding['URL']}: {finding['Message']}"
+    if finding["Kind"] == "failures":
+        return "its tasks have failed recently; waiting to see whether the new ones keep running"
     return "waiting for its tasks"
 
 

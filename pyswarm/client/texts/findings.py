@@ -30,6 +30,11 @@ def causes_in(findings: Iterable[api.Finding]) -> list[api.Finding]:
     return [item for item in problems_in(findings) if item["Kind"] not in ADVISORIES]
 
 
+def gaps_in(findings: Iterable[api.Finding]) -> list[api.Finding]:
+    """Return the note that names the services that were not inspected, if there is one."""
+    return [item for item in findings if item["Code"] == "not-inspected" and item["Subject"]["Type"] == "cluster"]
+
+
 def attention(problems: Sequence[api.Finding]) -> str:
     """Return the end of a sentence about a service whose tasks run although it has `problems`."""
     is_about_volumes = all(item["Kind"] == VOLUME for item in problems)

@@ -10,9 +10,11 @@ from dataclasses import replace
 
 from core.errors import PyswarmError
 from core.model import LogOptions, Task
+from core.words import pluralize, shortened
 from manager.control import ControlApi
 from manager.diagnosis import Code, Finding, Severity, in_order
 from manager.diagnosis.containers import SEARCHED_LINES, quoted, with_facts
+from manager.queries.finding import CLUSTER
 from manager.queries.tasks import is_dead
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
 from pyswarm.daemon.node_api import NodeStreams
@@ -21,6 +23,8 @@ _TIMEOUT = 3.0
 """Seconds in which a node must answer, including the wait for a turn."""
 _AT_ONCE = 32
 """The number of requests to nodes that one call has open."""
+_LONGEST_NAMES = 60
+"""In bytes."""
 _WITH_OUTPUT = (Code.NOT_READY, Code.FAILING_REQUESTS)
 """These findings show the output of their task also while it runs."""
 
@@ -43,6 +47,25 @@ async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, str
 
     parts = await asyncio.gather(*map(complete, in_order(findings)))  # problems get their turns first
     return in_order(finding for part in parts for finding in part)
+
+
+def summary_of_gaps(findings: Sequence[Finding]) -> list[Finding]:
+    """Return one note about the cluster that names the services that were not inspected, if there are any."""
+    names = sorted({name for item in findings if item.code is Code.NOT_INSPECTED for name in item.services})
+    if not names:
+        return []
+    count = f"{len(names)} {pluralize(len(names), 'service')}"
+    listed = shortened(", ".join(names), _LONGEST_NAMES)
+    note = Finding(
+        Code.NOT_INSPECTED,
+        Severity.NOTE,
+        f"the health checks and ports of {count} were not inspected ({listed}), so problems may be missing",
+        "to inspect one, or see why that fails",
+        command=f"pyswarm service explain {names[0]}",
+        subject=CLUSTER,
+        services=tuple(names),
+    )
+    return [note]
 
 
 def _completed(finding: Finding, found: ContainerFacts | str) -> list[Finding]:

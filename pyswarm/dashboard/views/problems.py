@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from urllib.parse import urlencode
 
 from pyswarm.client.connection import ApiPath
-from pyswarm.client.texts.findings import ERROR, RISKS, WARNING, by_nodes
+from pyswarm.client.texts.findings import ERROR, RISKS, WARNING, by_nodes, gaps_in, problems_in
 from pyswarm.client.texts.reasons import objections
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -38,7 +38,8 @@ def findings_path(page: Page) -> ApiPath[list[api.Finding]]:
     if kind not in ("", "service", "stack", "node", "volume", "volumes"):
         return ApiPath("")
     filters = {kind: [name]} if kind in ("service", "stack") else {}
-    return ApiPath("/pyswarm/findings?" + urlencode({"filters": json.dumps({**filters, "severity": [ERROR, WARNING]})}))
+    query = {"filters": json.dumps({**filters, "severity": [ERROR, WARNING]}), "gaps": 1}
+    return ApiPath(f"/pyswarm/findings?{urlencode(query)}")
 
 
 def problem_reads(cluster: Cluster, page: Page) -> list[str]:
@@ -50,12 +51,18 @@ def problem_reads(cluster: Cluster, page: Page) -> list[str]:
 
 
 def problem_parts(context: Context) -> list[View]:
-    """Return the part that lists the page's problems, or no part if there are none."""
+    """Return a part with the page's problems if it has any, and parts that say what could not be read."""
     if not context.cluster.has_findings:
         return [{"kind": "text", "tone": "busy", **with_commands(_TOO_OLD)}]
     found = list(_by_owner(context.cluster, context.page).items())
     shown = [_show(context, *owner, findings) for owner, findings in found[:_MAX_PROBLEMS]]
-    return [{"kind": "problems", "items": shown, "more": len(found) - len(shown)}] if shown else []
+    parts: list[View] = [{"kind": "problems", "items": shown, "more": len(found) - len(shown)}] if shown else []
+    path = findings_path(context.page)
+    for gap in gaps_in(context.cluster.response(path) or ()):
+        parts.append({"kind": "text", "tone": "busy", "text": f"Note: {gap['Message']}."})
+    if reason := context.cluster.failures.get(path):
+        parts.append({"kind": "text", "tone": "bad", "text": f"The present problems cannot be read: {reason}"})
+    return parts
 
 
 def risk_parts(context: Context) -> list[View]:
@@ -75,7 +82,7 @@ def _by_owner(cluster: Cluster, page: Page) -> dict[tuple[str, str], list[api.Fi
     """Group the page's findings by the name and the link of the object under which they are shown."""
     kind, name = (*page.path, "", "")[:2]
     found: dict[tuple[str, str], list[api.Finding]] = {}
-    for finding in cluster.response(findings_path(page)) or ():
+    for finding in problems_in(cluster.response(findings_path(page)) or ()):
         subject = finding["Subject"]
         is_own = subject["Type"] == kind and name in (subject.get("Name"), subject.get("ID"))
         if is_own or kind in ("", "service", "stack") or (kind == "volumes" and subject["Type"] in ("volume", "path")):

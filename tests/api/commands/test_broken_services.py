@@ -230,15 +230,15 @@ async def wait_for(session: aiohttp.ClientSession) -> tuple[ServiceProgress, str
     return progress, "\n".join([*(line.text for line in lines), *(text for item in last for text in lines_of(item))])
 
 
-async def dashboard(session: aiohttp.ClientSession, world: Breakage) -> str:
-    """Return the texts under "Needs attention" on the home page."""
+async def dashboard(session: aiohttp.ClientSession, world: Breakage, kind: str = "problems") -> str:
+    """Return the texts under "Needs attention" on the home page, or those of its parts of another kind."""
     tasks = [{**task, "Image": "app"} for task in await get(session, "/tasks")]
     cluster = dashboard_data.cluster(await get(session, "/services"), await get(session, "/nodes"), tasks)
     page, now = read_page("/"), world.cluster.clock.now() / SECOND
     for _ in range(2):  # the findings decide which explanations the page needs
         cluster.responses = {path: await get(session, path) for path in reads_for(page, cluster)}
     parts = view_of(Context(page, cluster, now))["parts"]
-    return texts([part["items"] for part in parts if part["kind"] == "problems"])
+    return texts([part.get("items", part) for part in parts if part["kind"] == kind])
 
 
 def texts(shown: Json) -> str:

@@ -6,15 +6,22 @@ from dataclasses import replace
 
 import pytest
 
+from core.clock import SECOND
+from core.errors import Unavailable
 from core.model import ContainerSpec, NodeState, NodeStatus, ServiceSpec, TaskSpec, TaskState
 from core.model.status import NodeReport, ReportCode
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
+from pyswarm.client.deployment import outcome
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.dashboard.views.pages import read_page
+from pyswarm.dashboard.views.parts import Context
+from pyswarm.dashboard.views.problems import findings_path, problem_parts
 from tests.api.commands.breakage import NAME
 from tests.api.commands.test_broken_services import EXIT, PUBLISHED, dashboard, get, listening, on_node, world  # noqa: F401
+from tests.support.data import dashboard_data
 from tests.support.memory.memory_cluster import DESCRIPTION
 
 # ruff: noqa: F811
@@ -67,6 +74,58 @@ async def test_dashboard_shows_the_problem_of_the_last_of_many_services(world, s
         await world.cluster.control.create_service(spec, str(number).encode())
     await listening(("127.0.0.1", 80))(world)
     assert "listens only at 127.0.0.1" in await dashboard(session, world)
+
+
+@pytest.mark.parametrize("error", [TimeoutError(), Unavailable("no connection")], ids=["timeout", "error"])
+async def test_status_says_which_services_were_not_inspected(world, session, error: Exception):
+    await world.create()
+    await world.create(name="shop_db")
+    assert "nothing needs attention" in (await world.pyswarm("status")).stdout
+    world.facts = error
+    text = "the health checks and ports of 2 services were not inspected (shop_db, shop_web)"
+    for command in (["status"], ["explain"], ["explain", "--filter", "code=health"]):
+        shown = (await world.pyswarm(*command)).stdout
+        assert text in shown
+        assert "nothing needs attention" not in shown
+    assert text in await dashboard(session, world, kind="text")
+    status = json.loads((await world.pyswarm("status", "--format=json")).stdout)
+    assert (status["Findings"], status["NotInspected"]) == ([], ["shop_db", NAME])
+    explained = await world.pyswarm("explain", "--format=json")
+    assert json.loads(explained.stdout) == []
+    assert text in explained.stderr
+    assert await get(session, "/pyswarm/findings", filters=json.dumps({"severity": ["warning"]})) == []
+
+
+def test_dashboard_says_that_it_cannot_read_the_problems():
+    cluster = dashboard_data.cluster([], [], [])
+    page = read_page("/")
+    cluster.failures[findings_path(page)] = "the cluster has no leader"
+    (part,) = problem_parts(Context(page, cluster, 0))
+    assert part["text"] == "The present problems cannot be read: the cluster has no leader"
+
+
+@pytest.mark.parametrize("fails_again", [False, True])
+async def test_deployment_waits_to_see_whether_earlier_failures_are_over(world, socket_path, fails_again: bool):
+    await world.create()
+    await world.fail(f"{EXIT} (1)", times=2, after=100)
+    world.wait(86)
+    loop = asyncio.get_running_loop()
+
+    async def go_on() -> None:
+        if fails_again:
+            world.limit = TaskState.READY
+            await world.fail(f"{EXIT} (2)")
+        world.wait(100)
+
+    reporter = Console()
+    reporter.start_progress = lambda: lambda _: asyncio.run_coroutine_threadsafe(go_on(), loop).result()
+    client = Client(f"unix://{socket_path}")
+    waiting = asyncio.to_thread(outcome.await_outcome, client, "shop", [NAME], 60 * SECOND, reporter, [NAME])
+    if fails_again:
+        with pytest.raises(OperationFailed, match=r"did not come up:\n.*3 tasks failed"):
+            await waiting
+    else:
+        assert not (await waiting)[NAME].problems
 
 
 async def test_closed_udp_port_does_not_go_with_converged(world):

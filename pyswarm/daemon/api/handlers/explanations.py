@@ -11,7 +11,7 @@ from manager.diagnosis.tasks import last_stopped
 from manager.queries.tasks import label_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response
-from pyswarm.daemon.api.node_diagnostics import with_diagnostics
+from pyswarm.daemon.api.node_diagnostics import summary_of_gaps, with_diagnostics
 from pyswarm.daemon.findings import autoscaling_of, findings_of, routing_of
 from pyswarm.daemon.http.caller import WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
@@ -30,7 +30,8 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
 
     Each has a `Code`, a `Severity`, a `Message`, a `Subject` with its `Type`, `Name` and `ID`, and the names of the
     `Services` that it concerns. A `Remedy` ends with its `Command`, if it has one. [Findings](findings.md) lists the
-    codes.
+    codes. With `gaps`, a last note about the cluster names the services that were not inspected, even if it does not
+    match the filters.
     """
     cluster, wanted = control(request), filters(request)
     matches = finding_filter(wanted)
@@ -39,7 +40,10 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
     of_services = {key: values for key in ("service", "stack") if (values := wanted.get(key))}
     found, own = await findings_of(cluster, of_services, request.get(WHOLE_VIEW))
     inspected = await with_diagnostics(own, cluster, node_of(request).streams())
-    return await list_response(request, list(filter(matches, merged([*found, *inspected]))), show_finding)
+    shown = list(filter(matches, merged([*found, *inspected])))
+    if flag(request, "gaps"):
+        shown += summary_of_gaps(inspected)
+    return await list_response(request, shown, show_finding)
 
 
 async def list_risks(request: web.Request) -> web.StreamResponse:

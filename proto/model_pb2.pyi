@@ -6197,6 +6197,7 @@ class UpdatePlan(_message.Message):
     FOLLOWS_FIELD_NUMBER: _builtins.int
     UNPLACEABLE_FIELD_NUMBER: _builtins.int
     IS_STATEFUL_FIELD_NUMBER: _builtins.int
+    REFILLED_FIELD_NUMBER: _builtins.int
     method: _builtins.str
     why: _builtins.str
     key: _builtins.str
@@ -6204,6 +6205,7 @@ class UpdatePlan(_message.Message):
     lacks_room: _builtins.bool
     unplaceable: _builtins.str
     is_stateful: _builtins.bool
+    refilled: _builtins.int
     @_builtins.property
     def follows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -6217,10 +6219,11 @@ class UpdatePlan(_message.Message):
         follows: _abc.Iterable[_builtins.str] | None = ...,
         unplaceable: _builtins.str = ...,
         is_stateful: _builtins.bool = ...,
+        refilled: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "is_stateful", b"is_stateful", "key", b"key", "lacks_room", b"lacks_room", "method", b"method", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "is_stateful", b"is_stateful", "key", b"key", "lacks_room", b"lacks_room", "method", b"method", "refilled", b"refilled", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

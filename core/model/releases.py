@@ -64,6 +64,8 @@ class UpdatePlan:
     """The services that must have replaced their tasks first, because they need the same room."""
     unplaceable: str = ""
     """Names a new task that no node could run, with the reason."""
+    refilled: int = 0
+    """The number of replicas that start although their restart policy has left them off."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -86,7 +86,8 @@ class Task:
     failures: FailureStreak | None = None
     """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
     is_excused: bool = False
-    """Whether the task's failure does not count against its release. See `manager.orchestrator.retries`."""
+    """Whether the task's failure does not count against its release. See `manager.orchestrator.retries`, and `refill`
+    in `manager.control.releases.restarts`."""
     is_on_trial: bool = False
     """Whether the task is a new task of a switch or canary update, and was not promoted. See `manager.trials`."""
     scheduled_at: int = 0

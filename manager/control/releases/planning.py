@@ -19,7 +19,7 @@ from manager.control.releases.backups import planned_backups
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
 from manager.control.releases.removals import with_removal_times
-from manager.control.releases.restarts import restarted_specs, stays_off
+from manager.control.releases.restarts import left_off, restarted_specs
 from manager.control.releases.update_plan.plan import with_plans
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
@@ -189,7 +189,7 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
     if is_one_shot:
         is_due = spec.mode.is_job or not has_completed(view, service)
     else:
-        is_due = state_of(service) in HALTED or has_unfinished_revert(service) or stays_off(view, service)
+        is_due = state_of(service) in HALTED or has_unfinished_revert(service) or bool(left_off(view, service))
     lacks_schedule = service.cron is None and bool(settings_of(spec).cron)  # an earlier version has stored it
     return Action.RUN if is_named and (is_due or service.halted or lacks_schedule) else Action.KEEP
 

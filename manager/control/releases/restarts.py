@@ -1,20 +1,24 @@
-"""Chooses the services of a restart, a release that forces an update of their present specs."""
+"""Chooses the services of a restart, a release that forces an update of their present specs.
+
+Also starts the replicas that a restart policy has left off. That needs no update.
+"""
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
+from core.ids import IdSource
 from core.levels import LEVEL_0_5
-from core.model import Release, ReleaseRequest, Service, ServiceSpec, TaskState
+from core.model import Release, ReleaseRequest, Service, ServiceMode, ServiceSpec, Task, TaskState
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.control.releases.one_shots import ran_to_completion
-from manager.diagnosis.remedies import has_failed
+from manager.diagnosis.remedies import has_failed, has_succeeded
 from manager.queries.clients import is_switching
 from manager.queries.releases import active_release, count_of
-from manager.queries.sidecars import main_of
-from manager.queries.tasks import in_order, is_live, is_wanted
-from manager.state.store import View, slot_of
+from manager.queries.sidecars import is_sidecar, main_of
+from manager.queries.tasks import in_order, is_dirty, is_live, is_wanted, may_have, successor
+from manager.state.store import Transaction, View
 from manager.state.store.level import TooNew, level_of
 
 
@@ -41,14 +45,47 @@ def restarted_specs(
     return specs
 
 
-def stays_off(view: View, service: Service) -> bool:
-    """Return whether a replica has crashed or was interrupted under `safe`, and its restart policy leaves it off."""
-    tasks = in_order(view.tasks_of_service(service.id))
-    filled = {slot_of(task) for task in tasks if is_wanted(task)}
-    if len(filled) >= count_of(service.spec) or not settings_of(service.spec).has_safe_defaults:
+def left_off(view: View, service: Service) -> list[Task]:
+    """Return the last task of each slot that a deployment fills, although the restart policy does not.
+
+    There are none unless a replica has crashed or was interrupted under `safe`. The list then includes the replicas
+    of lost nodes, because a release waits for all slots.
+    """
+    if not settings_of(service.spec).has_safe_defaults or service.spec.mode.is_job:
+        return []
+    slots = view.slots(service.id).values()
+    last_tasks = [in_order(tasks)[-1] for tasks in slots if not any(map(is_wanted, tasks))]
+    found = [task for task in last_tasks if _can_start_again(view, service, task)]
+    if not any(map(has_failed, found)):
+        return []
+    if service.spec.mode is ServiceMode.GLOBAL or is_sidecar(service):
+        return found
+    filled = len(slots) - len(last_tasks)
+    missing = max(0, count_of(service.spec) - filled)
+    return sorted(found, key=lambda task: task.slot)[:missing]
+
+
+def refill(tx: Transaction, service: Service, ids: IdSource, now: int) -> None:
+    """Start the replicas that are left off. Their failures count neither against the release, nor as attempts."""
+    tasks = left_off(tx, service)
+    if tasks:
+        service = tx.change(service, spec_version=service.spec_version + 1)
+    for task in tasks:
+        tx.change(task, is_excused=True)
+        new = replace(successor(service, task, ids, now), failures=None)
+        if task.main is not None:
+            new = replace(new, node_id=task.node_id, main=task.main)
+        tx.create(new)
+
+
+def _can_start_again(view: View, service: Service, task: Task) -> bool:
+    """Return whether a slot's last task needs a successor. The orchestrators replace one with an outdated spec."""
+    if task.desired_state is not TaskState.SHUTDOWN or has_succeeded(task) or is_dirty(view, task, service):
         return False
-    last_tasks = {slot_of(task): task for task in tasks if slot_of(task) not in filled}
-    return any(task.desired_state is TaskState.SHUTDOWN and has_failed(task) for task in last_tasks.values())
+    if task.main is not None:
+        main = view.task(task.main.id)
+        return main is not None and is_live(main)
+    return bool(task.slot) or may_have(view, view.node(task.node_id), service)
 
 
 def _check_request(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> None:

@@ -17,7 +17,7 @@ from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, i
 from manager.control.releases.planning import with_credentials
 from manager.control.releases.progress import READY, Judge, stalled
 from manager.control.releases.renames import hand_over, takes_over
-from manager.control.releases.restarts import force_update_of, stays_off
+from manager.control.releases.restarts import force_update_of, refill
 from manager.control.releases.service_progress import Verdict, is_past_timeout
 from manager.control.releases.sparing import stays_broken, with_returned, with_spared
 from manager.control.releases.switches import follow_method, give_room
@@ -239,6 +239,7 @@ def send(
     )
     if service is not None and not is_revert:
         follow_method(tx, release, method, service, stored, now)
+        refill(tx, tx.service(service_id) or stored, ids, now)
 
 
 def _author_of(release: Release) -> str:
@@ -254,8 +255,7 @@ def _update(
     if is_revert:
         spec = with_credentials(spec, current=service.spec, view=tx)
     force_update = force_update_of(release, spec, service)
-    runs_again = member.is_one_shot and _must_run_again(tx, service, spec)
-    if runs_again or (not is_revert and stays_off(tx, service)):
+    if member.is_one_shot and _must_run_again(tx, service, spec):
         force_update += 1
     spec = replace(spec, task=replace(spec.task, force_update=force_update))
     is_return = is_revert or release.is_rollback

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from core.settings.releases import Method
+from core.words import pluralize
 from pyswarm.common import api
 
 Plans = Mapping[str, api.UpdatePlan]
@@ -16,7 +17,7 @@ def plans_of(release: api.Release | None) -> Plans:
 
 
 def plan_lines(release: api.Release | None) -> Iterator[str]:
-    """Yield a line for each service whose tasks are replaced, like `shop_agent: batches, because it is global`."""
+    """Yield a line for each service whose tasks start again, like `shop_agent: batches, because it is global`."""
     if release is None:
         return
     for name, plan in plans_of(release).items():
@@ -26,6 +27,8 @@ def plan_lines(release: api.Release | None) -> Iterator[str]:
             if awaited:
                 line += f"; waits for {awaited}"
             yield f"{line}; {BOTH_RUN}" if plan["Method"] in (Method.SWITCH, Method.BATCHES) else line
+        elif "Refilled" in plan:
+            yield f"{name}: {reason_for(plan)}"
 
 
 def runs_twice(plan: api.UpdatePlan) -> bool:
@@ -33,8 +36,10 @@ def runs_twice(plan: api.UpdatePlan) -> bool:
 
 
 def reason_for(plan: api.UpdatePlan) -> str:
-    """Return why the plan has its method, with the key that changes this."""
-    return f"{plan['Why']} ({plan['Key']})" if "Key" in plan else plan["Why"]
+    """Return why the plan has its method, with the key that changes this. Without one, say which replicas start."""
+    if count := plan.get("Refilled"):
+        return f"starts {count} {pluralize(count, 'replica')} that its restart policy has left off"
+    return f"{plan['Why']} ({plan['Key']})" if "Key" in plan else plan.get("Why", "")
 
 
 def waits_of(release: api.Release, plan: api.UpdatePlan) -> str:

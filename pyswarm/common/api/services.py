@@ -247,6 +247,8 @@ class UpdatePlan(TypedDict, total=False):
     Follows: list[str]
     """The services that need the same room first."""
     Unplaceable: str
+    Refilled: int
+    """The number of replicas that start although their restart policy has left them off."""
 
 
 class ReleasedService(ReleaseProgress, ReleaseSpecs):

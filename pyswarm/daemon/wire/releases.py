@@ -152,6 +152,7 @@ def _show_plan(member: ReleasedService) -> api.UpdatePlan | None:
         Awaits=list(member.awaits),
         Follows=list(plan.follows),
         Unplaceable=plan.unplaceable,
+        Refilled=plan.refilled,
     )
     return shown
 

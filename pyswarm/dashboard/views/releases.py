@@ -52,11 +52,11 @@ def plan_tables(context: Context, releases: Sequence[api.Release]) -> list[View]
     if not releases:
         return []
     release = releases[0]
-    plans = {name: plan for name, plan in plans_of(release).items() if "Method" in plan or "Unplaceable" in plan}
+    plans = {name: plan for name, plan in plans_of(release).items() if reason_for(plan) or "Unplaceable" in plan}
     columns: list[Column[str]] = [
         Column("Service", lambda name: cell(name, to=link("service", name))),
         Column("Method", lambda name: plans[name].get("Method", "")),
-        Column("Why", lambda name: reason_for(plans[name]) if "Why" in plans[name] else "", is_long=True),
+        Column("Why", lambda name: reason_for(plans[name]), is_long=True),
         Column("Waits for", lambda name: waits_of(release, plans[name]), is_minor=True, is_long=True),
         Column("Warning", lambda name: _warning(plans[name]), is_minor=True, is_long=True),
     ]

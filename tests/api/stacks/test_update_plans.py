@@ -5,7 +5,7 @@ import json
 import pytest
 
 from core.levels import LEVEL_0_5
-from core.model import Release
+from core.model import Release, TaskState, TaskStatus
 from pyswarm.client.texts.plans import BOTH_RUN, plan_lines
 from tests.api.stacks.test_side_effects import outages, stack
 from tests.support.commands.docker_cli import Result
@@ -43,6 +43,17 @@ async def test_all_commands_print_the_same_plan_and_the_outage_once(stack, pyswa
     for result in results:
         assert methods(result) == LINES
         assert result.stderr.count("shop_db is down while it restarts") == 1
+
+
+async def test_plan_names_the_start_of_a_crashed_replica(stack, cluster: MemoryCluster):
+    text = web(1, replicas=2, restart_policy={"condition": "none"})
+    await stack("deploy", text)
+    crashed, _ = cluster.tasks.values()
+    await cluster.write(lambda tx: tx.change(crashed, status=TaskStatus(cluster.clock.now(), TaskState.FAILED)))
+    for command in ("plan", "deploy"):
+        result = await stack(command, text)
+        assert "shop_web: starts 1 replica that its restart policy has left off" in result.stdout.splitlines()
+        assert (methods(result), outages(result)) == ([], [])
 
 
 async def test_policy_swarm_prints_no_plan(stack):

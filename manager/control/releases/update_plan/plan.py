@@ -6,6 +6,7 @@ from dataclasses import replace
 from core.model import Release, ReleasedService, ServiceMode
 from core.model.releases import UpdatePlan
 from manager.control.releases.order import in_order
+from manager.control.releases.restarts import left_off
 from manager.control.releases.update_plan.changes import GroupChange, main_name
 from manager.control.releases.update_plan.methods import method_for
 from manager.control.releases.update_plan.room import fitted
@@ -27,6 +28,10 @@ def with_plans(view: View, release: Release) -> Release:
     for change, plan in fitted(view, release, wished).items():
         plans |= {member.name: _of_sidecar(change, plan) for member in change.members}
         plans[change.name] = plan
+        for service in change.services:
+            name = service.spec.name
+            if name in plans and not plan.method:
+                plans[name] = replace(plans[name], refilled=len(left_off(view, service)))
     release = replace(release, services=tuple(replace(item, plan=plans.get(item.name)) for item in release.services))
     return _in_order_of_turns(view, release) if any(plan.follows for plan in plans.values()) else release
 

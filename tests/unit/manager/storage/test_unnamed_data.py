@@ -200,15 +200,3 @@ def test_drain_warns_of_a_queue_that_has_not_saved_yet():
     drained = replace(site.node(task.node_id), spec=NodeSpec(availability=Availability.DRAIN))
     assert "what it saves at its stop" in warnings(site, updated_node=drained)
     assert "volume without a name" not in site.findings("web")
-
-
-def test_deployment_starts_a_crashed_replica_beside_a_running_one():
-    spec = with_task(blog(replicas=2), restart=RestartPolicy(RestartCondition.NONE))
-    site = three_nodes()
-    site.deploy(spec)
-    site.report(min(site.wanted("web")), TaskState.FAILED, 1)
-    site.run(10)
-    assert len(site.wanted("web")) == 1
-    assert site.deploy(spec).state == State.SUCCEEDED
-    assert len(site.serving("web")) == 2
-    assert site.send(spec).release is None

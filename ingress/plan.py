@@ -116,6 +116,8 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
     `ages` maps task IDs to seconds. A task younger than START_TIME gets no connections yet if the port has a
     task that is more than START_TIME older.
 
+    If the node's link loses large VXLAN packets, the relay serves the TCP ports that have no task on this node.
+
     A node with a router uses only its own, because it does not learn of lost nodes while all managers are down.
     """
     found: dict[Binding, tuple[Target, ...]] = {}
@@ -124,6 +126,9 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
         key = port.binding
         reached = [backend for backend in port.backends if _is_reached(backend, network)]
         if port.protocol is not Protocol.SCTP and (port.proxy_protocol or len(reached) < len(port.backends)):
+            others.add(key)
+        is_remote = all(backend.node_id != node_id for backend in port.backends)
+        if state.is_lossy and is_remote and port.protocol is Protocol.TCP:
             others.add(key)
         limit = min(START_TIME, max((ages[backend.task_id] for backend in reached), default=0) - START_TIME)
         ready = [backend for backend in reached if ages[backend.task_id] >= limit]

@@ -4817,9 +4817,12 @@ class IngressState(_message.Message):
     PORTS_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     IS_DRAINED_FIELD_NUMBER: _builtins.int
+    IS_LOSSY_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     is_drained: _builtins.bool
     """never sent: the node sets it"""
+    is_lossy: _builtins.bool
+    """the same"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___PublishedPort]: ...
     @_builtins.property
@@ -4833,10 +4836,11 @@ class IngressState(_message.Message):
         ports: _abc.Iterable[Global___PublishedPort] | None = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
         is_drained: _builtins.bool = ...,
+        is_lossy: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_drained", b"is_drained", "nodes", b"nodes", "ports", b"ports", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_drained", b"is_drained", "is_lossy", b"is_lossy", "nodes", b"nodes", "ports", b"ports", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

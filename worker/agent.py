@@ -25,6 +25,7 @@ from core.model import (
     TaskStatus,
 )
 from core.model.router_messages import RouterProxy
+from core.model.status import ReportCode
 from core.timing import AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
@@ -36,6 +37,7 @@ from worker.feeds.networks import NetworksFollower
 from worker.feeds.orders import ImagesFollower, VolumesFollower
 from worker.feeds.ports import PortsFollower
 from worker.feeds.router import RouterFollower
+from worker.hangs import HangWatch
 from worker.images import Images
 from worker.link import Connect
 from worker.network import Networks, NoNetworks
@@ -117,6 +119,7 @@ class Agent:
         self._machine_id = machine_id
         self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports, shortages, overloads)
         self._worker = Worker(executor, database, self._reporter, clock, self._node.measure_shortage)
+        self.hangs = HangWatch(self.reconnect)
         self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)
@@ -257,6 +260,7 @@ class Agent:
         held = self._held()
         description = replace(
             self._node.description,
+            reports=(*self._node.description.reports, *self.hangs.reports),  # a hang can block the NodeWatch
             certificate_issuer=held.issuer,
             trust_root=held.trust_root,
             data_path_addr=self.data_path_addr,
@@ -291,7 +295,10 @@ class Agent:
         managers = [manager.addr for manager in info.managers if manager.addr]
         self.set_managers(managers)
         self._standbys.follow(managers, timing)
-        self._ports.set_drained(Availability(info.node.spec.availability) is Availability.DRAIN)
+        is_drained = Availability(info.node.spec.availability) is Availability.DRAIN
+        reports = self._node.description.reports  # each change of them opens a new session
+        is_lossy = any(item.code == ReportCode.LARGE_PACKETS and not item.ids for item in reports)
+        self._ports.set_node_state(is_drained, is_lossy)
         self._on_info(info)
 
     def on_secrets_and_configs(

@@ -53,6 +53,8 @@ class IngressState:
     """The ids of the cluster's nodes. A relay accepts connections only from the relays of these nodes."""
     is_drained: bool = False
     """Whether the node that applies the state is drained. The node sets this itself."""
+    is_lossy: bool = False
+    """Whether that node loses large packets with all nodes that it probes. The node sets this too."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,18 @@ class ReportCode(StrEnum):
     """The node has removed or moved damaged data."""
     DISK = "disk"
     """A disk is almost full, or will soon be full."""
+    HUNG_DISK = "hung-disk"
+    """A disk completes no writes."""
+    HUNG_ENGINE = "hung-engine"
+    """The engine does not respond."""
+    LARGE_PACKETS = "large-packets"
+    """Like DATA_PATH, but small packets pass."""
+
+
+MTU_REMEDY = (
+    "find the path's MTU with `tracepath`, and repair the link or the firewall that drops them; or create the "
+    "networks, also `ingress`, with the option com.docker.network.driver.mtu at 70 below the path's MTU"
+)
 
 
 class Shortage(StrEnum):
@@ -114,7 +126,7 @@ class NodeDescription:
     encryption_problem: str = ""
     """Why the node lacks the network feature `wireguard`, with advice. It matters only for encrypted networks."""
     reports: tuple[NodeReport, ...] = ()
-    """The `network_problems` with their codes, recent repairs, and full disks. Empty before version 0.4.0."""
+    """The `network_problems` with their codes, recent repairs, full disks and hangs. Empty before version 0.4.0."""
     shortages: tuple[str, ...] = ()
     """Values of Shortage. Empty before version 0.5.0."""
     overloads: tuple[Overload, ...] = ()

@@ -102,7 +102,7 @@ class Task:
     is_leaving: bool = False
     """Whether the task only runs on until another task of its slot does. See `manager.orchestrator.moves`."""
     is_bypassed: bool = False
-    """Whether clients go to the service's other tasks, because this task's node is down."""
+    """Whether clients go to the service's other tasks, because this task's node is down or impaired."""
     stop_reason: str = ""
     """Why the managers have stopped the task: a `core.settings.stops.StopReason`."""
     replaces: str = ""

@@ -21,6 +21,7 @@ class StopReason(StrEnum):
     TEAM = "team"
     RESOURCES = "resources"
     ENCRYPTION = "encryption"
+    NODE_HANGS = "node-hangs"
     NODE_DOWN = "node-down"
     NODE_REMOVED = "node-removed"
     VOLUME_MOVE = "volume-move"
@@ -49,6 +50,7 @@ _TEXTS: dict[str, str] = {
     StopReason.TEAM: "the node is no longer open to its team",
     StopReason.RESOURCES: "the node no longer has its reserved resources",
     StopReason.ENCRYPTION: "the node can no longer encrypt its networks",
+    StopReason.NODE_HANGS: "it could not start, because the node's disk or engine hung",
     StopReason.NODE_DOWN: "the node is down",
     StopReason.NODE_REMOVED: "the node was removed",
     StopReason.VOLUME_MOVE: "its volume is being moved",

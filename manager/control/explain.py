@@ -28,6 +28,7 @@ from manager.diagnosis.remedies import (
     remedy,
     unserved_ports,
 )
+from manager.queries.impairments import impairment_text
 from manager.queries.pressure import pressure_text, shortages_of
 from manager.queries.tasks import example_task, host_of, is_dead, is_live
 from manager.queries.update_order import ORDERED
@@ -173,7 +174,8 @@ def _with_failures(
     failures = f"{prefix}{describe(here, now)}: {remedy(view, here[-1])}" if here else ""
     shortages = shortages_of(view.node(verdict.node_id))
     pressure = pressure_text(shortages) if shortages else ""
-    return replace(verdict, failures="; ".join(filter(None, (pressure, failures, *problems))))
+    impairment = impairment_text(view.node(verdict.node_id))
+    return replace(verdict, failures="; ".join(filter(None, (impairment, pressure, failures, *problems))))
 
 
 def _message(service: Service, waiting: Collection[Task], total: int, found: Iterable[Finding]) -> str:

@@ -10,7 +10,7 @@ from manager.queries.bindings import stays_with_data
 from manager.queries.conditions import serves
 from manager.queries.finding import Code, Finding, Severity, whole_seconds
 from manager.queries.last_servers import may_extend_grace
-from manager.queries.nodes import end_of_silence, hostname_of
+from manager.queries.nodes import end_of_silence, hostname_of, reports_engine_error
 from manager.queries.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
 from manager.queries.unnamed import has_unnamed_data
 from manager.queries.waits import may_still_run, runs_to_its_end, silence_endured_by
@@ -28,7 +28,7 @@ def moves(view: View, service: Service, live: Sequence[Task], now: int) -> Itera
         if node is None or task.main is not None or is_waiting(task):
             continue
         finding = None
-        if is_on_down_node(view, task) or node.status.down_since or task.is_bypassed:
+        if is_on_down_node(view, task) or node.status.down_since:
             finding = _on_down_node(view, service, task, node, now)
         elif task.is_leaving or task.id in replaced:
             finding = _on_wait(view, service, task, reason_to_replace(view, service, task), now)
@@ -97,5 +97,6 @@ def _what_follows(view: View, task: Task, node: Node, now: int) -> str:
 def time_left(view: View, node: Node, silence: Silence, now: int) -> str:
     """Return for how long tasks wait for a node that is down, such as `for another 12s`."""
     if node.status.relay_responds and may_extend_grace(view, node):
-        return f"as long as only the daemon of {hostname_of(node)} is silent"
+        part = "engine" if reports_engine_error(node) else "daemon"
+        return f"as long as only the {part} of {hostname_of(node)} is silent"
     return f"for another {whole_seconds(max(0, end_of_silence(view, node, silence) - now))}"

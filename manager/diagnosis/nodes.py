@@ -10,6 +10,7 @@ from core.settings.network_options import is_encrypted
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from core.words import pluralize
+from manager.diagnosis.impairments import of_large_packets, on_impaired_nodes
 from manager.diagnosis.pressure import of_pressure
 from manager.diagnosis.remedies import network_errors, unserved_ports
 from manager.networks.encryption_problems import failed_handshakes, with_encryption_problems
@@ -18,8 +19,9 @@ from manager.queries import paths
 from manager.queries.bindings import policy_of, users_of
 from manager.queries.encryption import uses_encrypted_network
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
+from manager.queries.impairments import hang_of
 from manager.queries.ingress_network import ingress_bindings
-from manager.queries.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down
+from manager.queries.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down, reports_engine_error
 from manager.queries.tasks import is_live
 from manager.state.store import View
 from manager.storage.paths.advice import folders_on
@@ -33,6 +35,9 @@ _CODES: dict[str, Code] = {
     ReportCode.DATA_PATH: Code.DATA_PATH,
     ReportCode.REPAIR: Code.REPAIR,
     ReportCode.DISK: Code.DISK,
+    ReportCode.HUNG_DISK: Code.IMPAIRED,
+    ReportCode.HUNG_ENGINE: Code.IMPAIRED,
+    ReportCode.LARGE_PACKETS: Code.MTU,
     Code.DAEMON: Code.DAEMON,
 }
 """All other reports get the code HOST."""
@@ -50,6 +55,7 @@ def subject_of_node(node: Node) -> Subject:
 
 def of_nodes(view: View, now: int) -> Iterator[Finding]:
     """Yield the findings about all nodes."""
+    yield from of_large_packets(view)
     for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
         yield from about(subject_of_node(node), [*_of_node(view, node), *_often_silent(node, now)])
 
@@ -68,7 +74,9 @@ def _of_node(view: View, node: Node) -> Iterator[Finding]:
     yield from of_pressure(view, node)
     for report in _reports_of(node):
         code = _CODES.get(report.code, Code.HOST)
-        severity = Severity.ERROR if code is Code.DATA_PATH else Severity.WARNING
+        if code is Code.MTU:
+            continue  # the cluster has one finding for all links
+        severity = Severity.ERROR if code in (Code.DATA_PATH, Code.IMPAIRED) else Severity.WARNING
         yield Finding(code, severity, report.message, _JOURNAL if code is Code.DAEMON else "")
 
 
@@ -108,7 +116,9 @@ def _not_ready(view: View, node: Node) -> Finding:
     cause = f" ({node.status.message})" if node.status.message else ""
     if node.status.state is not NodeState.DOWN:
         return Finding(Code.NODE, Severity.WARNING, f"node has no session with the leader yet{cause}")
-    if node.status.relay_responds and is_silent(node):
+    if reports_engine_error(node) and (hang := hang_of(node)):
+        return Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", hang.message)
+    if node.status.relay_responds and is_silent(node) and not reports_engine_error(node):
         effect = "its containers seem to run, and new tasks that need them wait for its daemon"
         return Finding(
             Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", "see `systemctl status pyswarm` there"
@@ -133,6 +143,7 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
     if broken := _broken_tunnels(view, live):
         yield _finding(view, Code.NETWORK, Severity.WARNING, f"with tasks of {name} cannot reach other nodes", broken)
     yield from _reported(view, service, live)
+    yield from on_impaired_nodes(view, live)
 
 
 def _reported(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:

@@ -39,7 +39,7 @@ from manager.queries.conditions import RUNS, condition_of
 from manager.queries.data import data_mounts, unbound_data
 from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
 from manager.queries.nodes import hostname_of
-from manager.queries.pressure import shortages_of
+from manager.queries.pressure import is_last_choice
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
 from manager.queries.tasks import is_live
 from manager.queries.unnamed import has_unnamed_data, unnamed_data_on
@@ -288,7 +288,7 @@ def _rebalance_targets(view: View, service: Service) -> set[str]:
     """Return the ids of the nodes with the service's live tasks, except those to which a rebalance moves nothing."""
     live = filter(is_live, view.tasks_of_service(service.id))
     assigned = {task.node_id for task in live if task.status.state >= TaskState.ASSIGNED}
-    return {node_id for node_id in assigned if not shortages_of(view.node(node_id))}
+    return {node_id for node_id in assigned if not is_last_choice(view.node(node_id))}
 
 
 def _advice_to_rebalance(names: Sequence[str]) -> Finding:

@@ -37,6 +37,7 @@ _REPORTED_SEPARATELY = (
     Code.CERTIFICATE,
     Code.BACKUP,
     Code.CLONE,
+    Code.MTU,
     Code.OFTEN_SILENT,
     Code.OUT_OF_MEMORY,
     Code.PRESSURE,

@@ -7,6 +7,7 @@ from core.ids import IdSource
 from core.model import Node, Resources, ServiceMode, Task, TaskState, Team
 from core.settings.stops import StopReason
 from manager.orchestrator.moves import move
+from manager.orchestrator.retries import is_stuck
 from manager.queries.encryption import can_encrypt, uses_encrypted_network
 from manager.queries.nodes import is_usable
 from manager.queries.sidecars import main_task_of
@@ -29,7 +30,8 @@ class ConstraintEnforcer:
 
     Tasks are set to REJECTED if their node no longer satisfies their constraints or reservations, or can no longer
     encrypt their networks. The restart policy determines whether they are replaced. Tasks on paused and drained nodes
-    are not checked. Unmet constraints move a replicated task as an update does.
+    are not checked. Unmet constraints move a replicated task as an update does. A task that cannot start because its
+    node hangs is rejected and excused.
     """
 
     def __init__(self, ids: IdSource) -> None:
@@ -75,6 +77,8 @@ class ConstraintEnforcer:
         service = tx.service(task.service_id)
         if reason is StopReason.CONSTRAINT and service is not None and service.spec.mode is ServiceMode.REPLICATED:
             return move(tx, service, task, reason, self._ids, now)
+        if reason is StopReason.NODE_HANGS:
+            task = tx.change(task, is_excused=True)
         return evict(tx, task, reason, now)
 
 
@@ -111,6 +115,8 @@ class _FreeResources:
 def _why_unsuitable(view: View, node: Node, task: Task, free: _FreeResources) -> StopReason | None:
     if reason := reason_to_leave(view, task):
         return reason
+    if is_stuck(view, task):
+        return StopReason.NODE_HANGS
     if not can_encrypt(node) and uses_encrypted_network(view, task):
         return StopReason.ENCRYPTION
     if not task.replaces and not free.reserve(task):

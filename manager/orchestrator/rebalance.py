@@ -20,7 +20,7 @@ from manager.queries.bindings import group_bindings
 from manager.queries.conditions import group_serves
 from manager.queries.data import unbound_data
 from manager.queries.nodes import node_changed
-from manager.queries.pressure import shortages_of
+from manager.queries.pressure import is_last_choice
 from manager.queries.sidecars import main_task_of, members_of, tasks_beside
 from manager.queries.tasks import ended_by_itself, holds_slot, in_order, is_unplaceable, new_task
 from manager.queries.unnamed import has_unnamed_data
@@ -127,8 +127,8 @@ class Rebalancer:
         if run is None:
             self._loads = Loads(tx) if self._loads is None else self._loads
             run = self._runs[service_id] = _Run(tx, service, self._loads)
-            under_pressure = (node.id for node in tx.nodes() if shortages_of(node))
-            self._excluded.setdefault(service_id, set()).update(under_pressure)
+            last_choices = (node.id for node in tx.nodes() if is_last_choice(node))
+            self._excluded.setdefault(service_id, set()).update(last_choices)
         while run.touched:
             run.update_slot(tx, service, run.touched.pop())
         error = _abort_reason(service, now)

@@ -7,15 +7,20 @@ avoids its node (manager.scheduler.failures). The decision is stored when the ta
 from itertools import islice
 
 from core.clock import SECOND
+from core.levels import LEVEL_0_5
 from core.model import FailureStreak, RestartCondition, RestartPolicy, Service, Shortage, Task, TaskState
 from core.settings.labels import STACK
+from manager.queries.impairments import hang_of
 from manager.queries.paths import is_only_place
 from manager.queries.pressure import never_started, shortages_of
 from manager.queries.releases import active_release
 from manager.queries.tasks import is_wanted, may_have, service_for, was_rejected
 from manager.queries.unnamed import has_unnamed_data
+from manager.queries.update_order import has_local_data, may_run_twice
+from manager.queries.waits import is_irreplaceable
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import View
+from manager.state.store.level import level_of
 
 _RETRIES = 1
 """The excused failures in a slot, if the release itself may be the cause, as with a missing image or a memory leak."""
@@ -41,6 +46,21 @@ def is_excused(view: View, service: Service, task: Task) -> bool:
     is_disk_full = bool(shortages & {Shortage.DISK, Shortage.INODES})
     limit = _RETRIES_AFTER_FULL_DISK if is_disk_full else _RETRIES
     return _streak_of(task).excused < limit and _fits_elsewhere(view, service, task)
+
+
+def is_stuck(view: View, task: Task) -> bool:
+    """Return whether a live task waits for its node's hung disk or engine, and should start on another node.
+
+    The node may yet complete a start that it has begun, so such a task stays unless it may run twice.
+    """
+    if task.status.state >= TaskState.RUNNING or hang_of(view.node(task.node_id)) is None:
+        return False
+    service = view.service(task.service_id)
+    if service is None or level_of(view) < LEVEL_0_5 or is_irreplaceable(view, task) or has_local_data(view, task):
+        return False
+    if task.status.state is TaskState.STARTING and not may_run_twice(view, service, task):
+        return False
+    return _fits_elsewhere(view, service, task)
 
 
 def backoff_end(view: View, service: Service, task: Task) -> int:
@@ -90,7 +110,7 @@ def _fits_elsewhere(view: View, service: Service, task: Task) -> bool:
     if _is_tied_to_node(view, task):
         return False
     others = (node for node in view.nodes() if node.id != task.node_id and may_have(view, node, service))
-    return any(not objections_on(view, task, node) for node in others)
+    return any(not hang_of(node) and not objections_on(view, task, node) for node in others)
 
 
 def _eligible_nodes(view: View, service: Service, task: Task) -> int:

@@ -38,13 +38,13 @@ def has_active_version(service: Service | None, task: Task) -> bool:
 
 
 def is_reachable(view: View, task: Task) -> bool:
-    """Return whether clients can be sent to the task. Silent tasks get them only as the last ones of their service."""
+    """Return whether clients can be sent to the task. See also `manager.orchestrator.bypass`."""
     container = task.status.container
     if container is None or not container.address:
         return False
     condition = condition_of(view, task)
     if condition is not Condition.SILENT:
-        return condition is Condition.SERVING
+        return condition is Condition.SERVING and not task.is_bypassed
     node = view.node(task.node_id)
     return node is not None and node.status.down_since > 0 and not task.is_bypassed
 

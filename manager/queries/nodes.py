@@ -74,8 +74,13 @@ def node_changed(event: Event) -> bool:
     )
 
 
+def reports_engine_error(node: Node) -> bool:
+    """Return whether the node is down because of its engine, while its daemon is still connected."""
+    return bool(node.description and node.status.message and node.status.message == node.description.engine_error)
+
+
 def remedy_while_down(node: Node) -> str:
-    """Return what to do about a node that is not ready. A node that reports the cause itself is still connected."""
-    if node.description and node.status.message and node.status.message == node.description.engine_error:
+    """Return what to do about a node that is not ready."""
+    if reports_engine_error(node):
         return "see `pyswarm info` and `systemctl status pyswarm docker` there"
     return "start or reconnect it"

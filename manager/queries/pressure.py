@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from core.levels import LEVEL_0_5
 from core.model import Node, Shortage, Task
 from core.model.status import ReportCode
+from manager.queries.impairments import impairment_of
 from manager.queries.tasks import was_rejected
 
 _NOUNS: dict[str, str] = {Shortage.DISK: "disk space", Shortage.PIDS: "process ids"}
@@ -18,6 +19,11 @@ def shortages_of(node: Node | None) -> tuple[str, ...]:
     if description.level < LEVEL_0_5 and any(report.code == ReportCode.DISK for report in description.reports):
         return (Shortage.DISK,)
     return description.shortages
+
+
+def is_last_choice(node: Node | None) -> bool:
+    """Return whether the node is under pressure or impaired, so that a rebalance moves nothing to it."""
+    return bool(shortages_of(node) or impairment_of(node))
 
 
 def named(shortages: Iterable[str]) -> str:

@@ -36,6 +36,7 @@ NEVER_PLACED = "stopped before it had a node"
 UNMET_CONSTRAINTS = "assigned node no longer meets constraints"
 LOST_RESOURCES = "assigned node no longer has the reserved resources"
 LOST_ENCRYPTION = "assigned node can no longer encrypt networks"
+NODE_HANGS = "assigned node has a disk or an engine that hangs"
 _END_OF_STREAK = 600 * SECOND
 """A task that fails after it has run for this time (ns) begins a new streak of failures."""
 _BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
@@ -98,6 +99,7 @@ def was_evicted(task: Task) -> bool:
         UNMET_CONSTRAINTS,
         LOST_RESOURCES,
         LOST_ENCRYPTION,
+        NODE_HANGS,
     )
 
 

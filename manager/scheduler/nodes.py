@@ -4,6 +4,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from itertools import islice
 
 from core.model import Node, Task, TaskState
+from manager.queries.impairments import impairment_of
 from manager.queries.pressure import shortages_of
 from manager.scheduler.filters import filters_for, objection_of
 from manager.scheduler.node_info import Claim, Group, NodeInfo
@@ -35,6 +36,7 @@ class Nodes:
         self.suspects: set[NodeInfo] = set()
         self.under_pressure: set[NodeInfo] = set()
         """The nodes that lack disk space, inodes, memory or process ids."""
+        self.impaired: set[NodeInfo] = set()
 
     def __iter__(self) -> Iterator[NodeInfo]:
         return iter(self._nodes.values())
@@ -90,6 +92,7 @@ class Nodes:
             info = self._nodes[node.id] = NodeInfo(node)
         else:
             info.update(node)
+        (self.impaired.add if impairment_of(node) else self.impaired.discard)(info)
         if shortages_of(node):
             self.under_pressure.add(info)
         else:
@@ -107,6 +110,7 @@ class Nodes:
         for pool in self._pools.values():
             pool.remove(info)
         self.suspects.discard(info)
+        self.impaired.discard(info)
         self.under_pressure.discard(info)
         self._changed.add(node_id)
 

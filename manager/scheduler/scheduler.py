@@ -9,8 +9,9 @@ from core.clock import SECOND
 from core.levels import LEVEL_0_6
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
 from manager.queries.encryption import is_encrypted_ingress
+from manager.queries.impairments import hang_of, is_avoided
 from manager.queries.members import taken_nodes
-from manager.queries.nodes import level_of_node, node_changed
+from manager.queries.nodes import is_usable, level_of_node, node_changed
 from manager.queries.pressure import may_be_node_fault
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import NEVER_PLACED
@@ -37,6 +38,8 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 _UNDER_PRESSURE = 1
 _FAULTY = 2
 """The higher penalty, so that a retry goes to another node even if all others are under pressure."""
+_IMPAIRED = 4
+"""More than both others together, because a task there may neither start nor fail."""
 
 
 class Scheduler:
@@ -209,7 +212,7 @@ class Scheduler:
 
     def _schedule(self, batch: Batch, tx: Transaction, now: int, limit: int) -> int:
         """Assign up to `limit` tasks, or store why they have no node. Return the number of processed tasks."""
-        penalties, wanted = self._penalties(batch, now), min(limit, len(batch))
+        penalties, wanted = self._penalties(batch, tx, now), min(limit, len(batch))
         pool = self._pool(batch, penalties, tx, wanted)
         places = self._places(batch, pool, penalties, tx, wanted)
         placed = 0
@@ -318,7 +321,7 @@ class Scheduler:
             if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
                 advice = "; ".join(map(str, objection.advise(batch.requirements, _after_stop(home, replaced))))
                 return storage.explain(tx, destination, home.node, advice)
-        penalties = self._penalties(batch, now)
+        penalties = self._penalties(batch, tx, now)
         own = self._room_of(replaced, batch, tx)
         if own is not None and own not in penalties and labels_of(replaced[0].spec.placement) == batch.preferences:
             return own
@@ -371,12 +374,17 @@ class Scheduler:
             if can_take(info):
                 yield info
 
-    def _penalties(self, batch: Batch, now: int) -> Penalties:
-        """Return the nodes under pressure, and those on which the batch's tasks have failed recently."""
+    def _penalties(self, batch: Batch, view: View, now: int) -> Penalties:
+        """Return the nodes that are under pressure or impaired, or on which the batch's tasks have failed recently."""
         penalties = dict.fromkeys(self._nodes.under_pressure, _UNDER_PRESSURE)
         for node_id in self._failures.faulty_nodes(batch.service_id, batch.spec_version, now):
             if (info := self._nodes.get(node_id)) is not None:
                 penalties[info] = penalties.get(info, 0) + _FAULTY
+        # If all links are bad, no node is better, and replicas should still be spread.
+        has_sound_node = any(is_usable(info.node) and info not in self._nodes.impaired for info in self._nodes)
+        for info in self._nodes.impaired:
+            if hang_of(info.node) or (has_sound_node and is_avoided(view, info.node)):
+                penalties[info] = penalties.get(info, 0) + _IMPAIRED
         return penalties
 
     def _refresh(self, info: NodeInfo, tx: Transaction) -> None:

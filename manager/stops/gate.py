@@ -10,6 +10,7 @@ from manager.queries.sidecars import main_task_of, tasks_beside
 from manager.queries.tasks import (
     LOST_ENCRYPTION,
     LOST_RESOURCES,
+    NODE_HANGS,
     UNMET_CONSTRAINTS,
     ended_by_itself,
     is_live,
@@ -47,6 +48,7 @@ GUARDS: Mapping[StopReason, tuple[Guard, ...]] = {
     StopReason.ENDED: (),
     StopReason.CANARY_ENDED: (),
     StopReason.NOT_NEEDED: (),
+    StopReason.NODE_HANGS: (),
     StopReason.NODE_REMOVED: (),
     StopReason.VOLUME_CHANGED: (),
     StopReason.MAIN_STOPPED: (),
@@ -56,6 +58,7 @@ _REJECTIONS = {
     StopReason.TEAM: UNMET_CONSTRAINTS,
     StopReason.RESOURCES: LOST_RESOURCES,
     StopReason.ENCRYPTION: LOST_ENCRYPTION,
+    StopReason.NODE_HANGS: NODE_HANGS,
 }
 
 

@@ -12,7 +12,9 @@ from core.linux.filesystems import Space, Usage, space_of
 from core.model import NodeReport, Task
 from core.model.status import ReportCode
 from worker.disks.trend import LOGS, Trend, Unit, described
+from worker.disks.writes import disk_check
 from worker.executor.backend import Backend
+from worker.hangs import Check
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes import trees
 from worker.volumes.disk import COPIES
@@ -45,6 +47,7 @@ class DiskWatch:
     ) -> None:
         self.spaces: dict[Path, Space] = {}
         """The last measurement of each disk, by its mount point."""
+        self.hang_checks: list[Check] = []
         self._backend = backend
         self._state = state
         self._own = own
@@ -70,7 +73,9 @@ class DiskWatch:
     async def check(self) -> None:
         with suppress(*_ERRORS):  # the engine may be down
             self._folders = self._folders or {await self._backend.layers.folder(), await self._volumes()}
-        disks = {_device(folder): _mount_point(folder) for folder in (*sorted(self._folders), self._state)}
+        folders = {_device(folder): folder for folder in (*sorted(self._folders), self._state)}
+        disks = {device: _mount_point(folder) for device, folder in folders.items()}
+        self.hang_checks = [disk_check(disks[device], folder, device) for device, folder in folders.items()]
         self.spaces = {disk: space_of(disk) for disk in disks.values()}
         reports = {}
         for disk, space in self.spaces.items():

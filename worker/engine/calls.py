@@ -5,7 +5,7 @@ import json
 import re
 import secrets
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -68,6 +68,12 @@ class Engine:
                 return await self._object("/info")
         except TimeoutError as error:
             raise self._no_response(error) from error
+
+    async def ping(self) -> None:
+        """Wait for any response. Unlike `info`, this is quick even for an overloaded engine."""
+        with suppress(EngineError):
+            async with self._request("GET", "/_ping") as response:
+                await response.read()
 
     async def container_root(self) -> tuple[int, int]:
         """Return the user id and group id on the host to which a container's root user is mapped."""

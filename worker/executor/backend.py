@@ -66,6 +66,10 @@ class Backend(Protocol):
         """
         ...
 
+    async def ping(self) -> None:
+        """Wait for any response of the engine, without a timeout. Raises TemporaryError if it does not run."""
+        ...
+
     async def leave(self) -> None:
         """Undo the backend's changes of the host, after its containers and bridges were removed. Keep the volumes.
 

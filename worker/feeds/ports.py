@@ -24,6 +24,7 @@ class PortsFollower:
         self._newest: tuple[IngressState, Callable[[IngressAck], None]] | None = None
         self._wake = asyncio.Event()
         self._is_drained = False
+        self._is_lossy = False
         self.report: Callable[[IngressAck], None] = lambda ack: None
         """Sends an acknowledgement in the newest session."""
 
@@ -45,10 +46,11 @@ class PortsFollower:
             "ingress": lambda state: self._offer(decode(IngressState, state), report),
         }
 
-    def set_drained(self, is_drained: bool) -> None:
-        if is_drained != self._is_drained and self._newest is not None:
+    def set_node_state(self, is_drained: bool, is_lossy: bool) -> None:
+        if (is_drained, is_lossy) != (self._is_drained, self._is_lossy) and self._newest is not None:
             self._wake.set()
         self._is_drained = is_drained
+        self._is_lossy = is_lossy
 
     def _offer(self, state: IngressState, on_ack: Callable[[IngressAck], None]) -> None:
         """Apply `state` next, then call `on_ack` on the event loop. Earlier states that still wait are skipped."""
@@ -63,7 +65,7 @@ class PortsFollower:
             assert self._newest is not None
             state, on_ack = self._newest
             try:
-                ack = await self._ports.apply(replace(state, is_drained=self._is_drained))
+                ack = await self._ports.apply(replace(state, is_drained=self._is_drained, is_lossy=self._is_lossy))
             except Exception:
                 log.exception("published ports not applied; retrying", version=state.version)
                 await asyncio.sleep(RETRY_DELAY)

@@ -2,19 +2,24 @@
 
 Partners send each other probes through the ingress network. Each probe says whether its sender receives those of the
 other side, so both know about both directions. A firewall outside the hosts shows in no other way.
+
+A second probe is padded to the network's MTU, to find a path that loses only large packets (an MTU black hole).
 """
 
 import asyncio
 import os
 import socket
-from collections.abc import Callable, Mapping
+import struct
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from typing import NamedTuple
 
 from core.model.network import DataPathState, NetworkPeer, node_mac_address
-from core.model.status import NodeReport, ReportCode
+from core.model.status import MTU_REMEDY, NodeReport, ReportCode
 from core.ports import DATA_PATH_PORT
+from worker.network import rtnetlink
 from worker.network.plan import device_name
 from worker.network.state import KnownNetwork, Networks
 
@@ -23,17 +28,37 @@ PERIOD, FIRST_PERIOD = 2.0, 0.25
 FIRST_TIMEOUT, TIMEOUT = 10.0, 60.0
 """Seconds without a probe until they count as lost. The longer time, for a partner that was heard, lets the leader
 notice first if that node is down."""
+LARGE_TIMEOUT = 20.0
+"""Seconds in which small probes arrive, but no large one, until large packets count as lost."""
 ETHERTYPE = 0x88B5
 """Reserved for local use by IEEE 802."""
 _DESTINATION = bytes.fromhex("0180c200000e")
 """A bridge passes frames to this address to the host, and never to containers."""
 _MOST_READ = 1000
+_CONTENT = struct.Struct("!B?H?")
+"""The fields of `Probe`. Versions before 0.6.0 send and read only the first."""
+_IP_MTU_DISCOVER, _IP_PMTUDISC_DONT = 10, 0
 
 
 class Direction(IntEnum):
     UNKNOWN = 0
     OPEN = 1
     CLOSED = 2
+
+
+class Probe(NamedTuple):
+    incoming: Direction
+    """Whether the sender receives the other side's probes."""
+    misses_large: bool = False
+    mtu: int = 0
+    """The network's MTU on the sender; 0 if it sends no large probes."""
+    is_large: bool = False
+
+    @staticmethod
+    def parse(content: bytes) -> "Probe":
+        """Return the probe. Raises ValueError."""
+        incoming, *others = _CONTENT.unpack_from(content.ljust(_CONTENT.size, b"\0"))
+        return Probe(Direction(incoming), *others)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,13 +71,21 @@ class Link:
     """The seconds for which this node has listened since the last probe."""
     age: float = 0.0
     """The seconds for which this node has sent probes."""
+    only_small: float = 0.0
+    """The seconds in which small probes have arrived since the last large one."""
+    last: Probe = Probe(Direction.UNKNOWN)  # noqa: RUF009 - immutable
+    """The partner's last probe."""
 
-    def after(self, seconds: float, probe: Direction | None) -> "Link":
-        """Return the link after listening for `seconds`. `probe` is the content of the last probe in this time."""
+    def after(self, seconds: float, *probes: Probe) -> "Link":
+        """Return the link after listening for `seconds`, in which `probes` have arrived."""
         age, silence = self.age + seconds, self.silence + seconds
-        if probe is not None:
-            is_early = probe is Direction.CLOSED and age < FIRST_TIMEOUT  # the partner may have listened for longer
-            return Link(Direction.OPEN, Direction.UNKNOWN if is_early else probe, 0.0, age)
+        if probes:
+            last = probes[-1]
+            is_early = last.incoming is Direction.CLOSED and age < FIRST_TIMEOUT  # the partner may have listened longer
+            expects_large = last.mtu > 0 and last.incoming is Direction.OPEN
+            lacks_large = expects_large and not any(probe.is_large for probe in probes)
+            only_small = self.only_small + seconds if lacks_large else 0.0
+            return Link(Direction.OPEN, Direction.UNKNOWN if is_early else last.incoming, 0.0, age, only_small, last)
         if silence >= (TIMEOUT if self.incoming is Direction.OPEN else FIRST_TIMEOUT):
             return Link(Direction.CLOSED, Direction.UNKNOWN, silence, age)
         return replace(self, silence=silence, age=age)
@@ -60,6 +93,17 @@ class Link:
     @property
     def is_closed(self) -> bool:
         return Direction.CLOSED in (self.incoming, self.outgoing)
+
+    @property
+    def loses_large(self) -> bool:
+        return self.only_small >= LARGE_TIMEOUT or self.last.misses_large
+
+    def next_probes(self, mtu: int) -> Iterator[bytes]:
+        """Yield the contents to send. The large one has the smaller of both MTUs, as TCP would negotiate."""
+        small = Probe(self.incoming, self.only_small >= LARGE_TIMEOUT, mtu)
+        yield _CONTENT.pack(*small)
+        if self.last.mtu:
+            yield _CONTENT.pack(*small._replace(is_large=True)).ljust(min(mtu, self.last.mtu), b"\0")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +135,16 @@ def judge(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> DataPa
         for source, target in ((senders, hostname), (hostname, receivers))
         if source and target
     )
+    if lossy := {peer.node_id: link.last.mtu for peer, link in links.items() if link.loses_large}:
+        message = (
+            f"large packets (MTU {min(lossy.values())}) are lost between {hostname} and "
+            f"{names(lambda link: link.loses_large)}, so large requests and responses hang: {MTU_REMEDY}"
+        )
+        ids = tuple(sorted(lossy)) if len(lossy) < len(links) else ()
+        problems += (NodeReport(ReportCode.LARGE_PACKETS, message, ids),)
     is_checking = any(link.outgoing is Direction.UNKNOWN and not link.is_closed for link in links.values())
     state = DataPathState.CHECKING if is_checking else DataPathState.CHECKED if links else DataPathState.UNCHECKED
-    return DataPath(state, len(blocked), problems)
+    return DataPath(state, len({*blocked, *lossy}), problems)
 
 
 class Probes:
@@ -135,26 +186,30 @@ class Probes:
 
     def _receive(self, receiver: socket.socket, network: KnownNetwork, seconds: float) -> None:
         receiver.bind((device_name(network.id), ETHERTYPE))  # each time, because a repair replaces the device
-        probes = {}
+        probes: dict[str, list[Probe]] = {}
         with suppress(BlockingIOError):
             for _ in range(_MOST_READ):
-                content, (*_, sender) = receiver.recvfrom(1)
+                content, (*_, sender) = receiver.recvfrom(_CONTENT.size)
                 with suppress(ValueError):
-                    probes[sender.hex(":")] = Direction(int.from_bytes(content))
-        links = self._links.items()
-        self._set_links({peer: link.after(seconds, probes.get(node_mac_address(peer.node_id))) for peer, link in links})
+                    probes.setdefault(sender.hex(":"), []).append(Probe.parse(content))
+        arrived = {peer: probes.get(node_mac_address(peer.node_id), []) for peer in self._links}
+        self._set_links({peer: link.after(seconds, *arrived[peer]) for peer, link in self._links.items()})
 
     def _send(self, network: KnownNetwork) -> None:
         header = b"\x08\0\0\0" + (network.settings.vni << 8).to_bytes(4)  # VXLAN's header (RFC 7348)
         source = bytes.fromhex(node_mac_address(self._node_id).replace(":", ""))
+        header += _DESTINATION + source + ETHERTYPE.to_bytes(2)
+        mtu = _mtu_of(network)
         for peer, link in self._links.items():
-            probe = header + _DESTINATION + source + ETHERTYPE.to_bytes(2) + bytes([link.incoming])
             family = socket.AF_INET6 if ":" in peer.node_addr else socket.AF_INET
             # The partner reports a probe that cannot be sent.
             with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sender:
                 with suppress(OSError):  # behind a NAT, no interface has the node's address
                     sender.bind((self._address, 0))
-                sender.sendto(probe, (peer.node_addr, self._port))
+                # Routers may fragment the kernel's VXLAN packets too.
+                sender.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DONT)
+                for content in link.next_probes(mtu):
+                    sender.sendto(header + content, (peer.node_addr, self._port))
 
     @property
     def _port(self) -> int:
@@ -167,3 +222,12 @@ class Probes:
             self.result = DataPath(DataPathState.CHECKED)
         if self.result.problems != before.problems:
             self._on_change()
+
+
+def _mtu_of(network: KnownNetwork) -> int:
+    """Return the MTU of the network's device; 0 if the device is missing."""
+    try:
+        device = rtnetlink.interface(socket.if_nametoindex(device_name(network.id)))
+    except OSError:
+        return 0
+    return device.mtu if device is not None else 0

@@ -13,6 +13,7 @@ from manager.control import TaskCounts
 from manager.networks.encryption_problems import unreachable_peers
 from manager.queries import members
 from manager.queries.conditions import serving_tasks
+from manager.queries.impairments import impairment_of
 from manager.queries.pressure import shortages_of
 from manager.queries.sidecars import main_of
 from manager.queries.tasks import is_dead, is_wanted, newest
@@ -78,6 +79,12 @@ class LeaderCollector(Collector):
             for shortage in shortages_of(node):
                 pressure.add_metric([node.id, name, shortage], 1)
         yield pressure
+        text = "1 for the reason why a node is impaired: hung-disk, hung-engine or large-packets"
+        impaired = GaugeMetricFamily("swarm_node_impaired", text, labels=["node_id", "node_name", "reason"])
+        for node, name in self._nodes:
+            if report := impairment_of(node):
+                impaired.add_metric([node.id, name, report.code], 1)
+        yield impaired
         text = "Nodes that this node's encrypted networks do not reach, and that are not down"
         unreachable = GaugeMetricFamily("swarm_node_unreachable_peers", text, labels=["node_id", "node_name"])
         for node, name in self._nodes:

@@ -45,6 +45,7 @@ from worker.engine_calls.facts import serve_facts
 from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls
 from worker.engine_calls.swarm import serve_swarm_containers, serve_swarm_leave
+from worker.hangs import Check, engine_check
 from worker.network.data_path import DataPath
 from worker.network.node import NodeNetworks, open_networks
 from worker.network.state import KnownNetwork, attached_to
@@ -157,6 +158,9 @@ class Member:
             timeout_factor=self._credentials.timeout_factor,
         )
 
+    def _hang_checks(self) -> list[Check]:
+        return [engine_check(self.backend.ping, self._credentials.timeout_factor), *self.disks.hang_checks]
+
     def _new_attachments(self, engine: LocalEngine) -> NodeAttachments:
         return NodeAttachments(
             self._credentials,
@@ -252,8 +256,8 @@ class Member:
         problems = (report.message for report in self._networks.problems)
         networks = (*problems, *self._networks.errors, *self.attachments.warnings)
         host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._execution.sockets.warnings)
-        disks = (report.message for report in self.disks.reports)
-        return (*connection, *self._faults.messages, *unserved, *networks, *host, *disks)
+        reports = (report.message for report in (*self.disks.reports, *self._agent.hangs.reports))
+        return (*connection, *self._faults.messages, *unserved, *networks, *host, *reports)
 
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:
@@ -309,6 +313,7 @@ class Member:
         self._spawn("the service for volumes", self.volumes.run)
         self._spawn("the service for images", self.images.run)
         self._spawn("the check of disks", lambda: self.disks.run(self._agent.describe_again))
+        self._spawn("the check for hangs", lambda: self._agent.hangs.run(self._hang_checks))
         self._spawn("the report of attached containers", self.attachments.run)
         self._spawn("the renewal of the certificate", self._renewer.run)
         self._spawn("the change of this node's role", self._follow_certificate)

@@ -6,6 +6,7 @@ from core.errors import InvalidArgument
 from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
 from core.model.tunnels import USERSPACE, WIREGUARD
 from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
+from manager.queries.impairments import impairment_text
 from manager.queries.pressure import shortages_of
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
@@ -117,6 +118,8 @@ def _message(node: Node) -> str:
     if node.description:
         reasons.append(node.description.engine_error)
         reasons += node.description.daemon_errors
+    if impairment := impairment_text(node):
+        reasons.append(f"the node {impairment}")
     reasons += [error.message for error in node.port_errors]
     reasons += [error.message for error in node.network_errors]
     return "; ".join(dict.fromkeys(reason for reason in reasons if reason))

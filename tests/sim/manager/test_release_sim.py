@@ -4,6 +4,7 @@ import pytest
 
 from core.settings.releases import ACTIVE, Cause, State
 from tests.sim.manager.test_cluster_sim import seeds
+from tests.support.cluster_sim.hang_run import HangSimulation
 from tests.support.cluster_sim.pressure_run import PressureSimulation
 from tests.support.cluster_sim.release_backup_run import ReleaseBackupSimulation
 from tests.support.cluster_sim.release_run import ReleaseSimulation
@@ -53,6 +54,17 @@ def test_restarts_and_maintenance_keep_their_rules(seed: int) -> None:
 def test_good_release_succeeds_although_a_disk_is_full(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
     PressureSimulation(seed, restless=seed % 2 == 1).run(120)
+
+
+@pytest.mark.parametrize("seed", seeds("0-1"))
+def test_releases_keep_their_rules_while_disks_hang(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
+    HangSimulation(seed, restless=seed % 2 == 1).run(120)
+
+
+@pytest.mark.nightly
+def test_the_simulation_of_hangs_moves_tasks() -> None:
+    assert any(HangSimulation(seed).run(120)["moved"] for seed in range(20))
 
 
 @pytest.mark.nightly

@@ -5,6 +5,7 @@ from dataclasses import replace
 from core.model import Backend, IngressNetwork, IngressState, PublishedPort
 from core.settings.routes import HTTP_PORT, HTTPS_PORT
 from ingress.health import drained_ports, peer_routers
+from ingress.plan import targets
 
 
 def state_with_routers(count: int) -> IngressState:
@@ -33,3 +34,11 @@ def test_router_probes_the_next_eight_nodes() -> None:
 
 def test_one_of_two_routers_probes_nothing() -> None:
     assert peers(2, "n00") == []
+
+
+def test_node_that_loses_large_packets_leaves_ports_without_own_tasks_to_the_relay() -> None:
+    state = state_with_routers(1)
+    lossy = replace(state, is_lossy=True)
+    network = IngressNetwork("", "", {"t0": "10.0.0.2"}, {"n00": "192.0.2.1"})
+    cases = ((state, "n01"), (lossy, "n00"), (lossy, "n01"))
+    assert [len(targets(each, network, {"t0": 60}, node_id)) for each, node_id in cases] == [3, 3, 0]

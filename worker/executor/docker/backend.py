@@ -40,6 +40,9 @@ class DockerBackend:
         found = description(info, self._generic_resources, has_gpu_program)
         return replace(found, host_routes=await swarm_subnets(self._engine, info))
 
+    async def ping(self) -> None:
+        await self._engine.ping()
+
     async def leave(self) -> None:
         """Do nothing, because the engine's own changes of the host stay."""
 

@@ -41,6 +41,9 @@ class NativeBackend:
     async def describe(self) -> NodeDescription:
         return description(self.settings.generic_resources)
 
+    async def ping(self) -> None:
+        """Do nothing, because there is no engine."""
+
     async def leave(self) -> None:
         await self.bridges.remove()
         await self.containers.leave()

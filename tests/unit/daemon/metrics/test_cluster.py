@@ -6,6 +6,7 @@ import pytest
 
 from core.errors import FailedPrecondition
 from core.model import (
+    NodeReport,
     NodeState,
     Placement,
     RestartCondition,
@@ -51,6 +52,12 @@ def test_task_on_a_node_that_is_down_does_not_count_as_running():
     assert by_label(cluster, "swarm_node_up", "node_name") == {name: name != home for name in "abc"}
     with pytest.raises(FailedPrecondition, match="db has no running task"):
         running_tasks(cluster.store, "db")
+
+
+def test_impaired_node_has_its_reason():
+    cluster = VolumeCluster()
+    cluster.change_node("a", description=replace(cluster.node("a").description, reports=(NodeReport("hung-disk"),)))
+    assert by_label(cluster, "swarm_node_impaired", "reason") == {"hung-disk": 1}
 
 
 def test_pressure_names_what_a_node_lacks():

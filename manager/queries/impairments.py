@@ -1,0 +1,46 @@
+"""Finds impaired nodes: they send heartbeats, but their disk or engine hangs, or their link loses large packets.
+
+New tasks and clients avoid such a node where others can serve. None of its running tasks is stopped.
+"""
+
+from core.model import Node, NodeReport
+from core.model.status import ReportCode
+from manager.queries.last_servers import last_servers
+from manager.state.store import View
+
+_TEXTS: dict[str, str] = {
+    ReportCode.HUNG_DISK: "has a disk that hangs",
+    ReportCode.HUNG_ENGINE: "has an engine that does not respond",
+    ReportCode.LARGE_PACKETS: "loses large packets",
+}
+"""Causes come before their possible effects."""
+
+
+def impairment_of(node: Node | None) -> NodeReport | None:
+    """Return the report that makes the node impaired. Losses with only some partners may be the partners' fault."""
+    if node is None or node.description is None or not node.description.reports:
+        return None
+    reports = {report.code: report for report in node.description.reports if not report.ids}
+    return next((reports[code] for code in _TEXTS if code in reports), None)
+
+
+def hang_of(node: Node | None) -> NodeReport | None:
+    """Return the report about the node's hung disk or engine."""
+    report = impairment_of(node)
+    return report if report is not None and report.code != ReportCode.LARGE_PACKETS else None
+
+
+def impairment_text(node: Node | None) -> str:
+    """Return the impairment as a sentence without its subject; empty if the node has none."""
+    report = impairment_of(node)
+    return _TEXTS[report.code] if report is not None else ""
+
+
+def is_avoided(view: View, node: Node | None) -> bool:
+    """Return whether new tasks and clients should go to other nodes.
+
+    They should not if a service's last tasks are behind a bad link, because only that node's tasks fully reach them.
+    """
+    if node is None or impairment_of(node) is None:
+        return False
+    return hang_of(node) is not None or not last_servers(view, [node.id])

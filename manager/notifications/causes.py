@@ -10,6 +10,7 @@ from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, State
 from core.settings.routes import ROUTER_NAME
 from manager.queries.finding import CLUSTER, ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind
+from manager.queries.impairments import hang_of
 from manager.queries.nodes import hostname_of
 from manager.queries.pressure import shortages_of
 from manager.queries.releases import newest_release
@@ -201,10 +202,12 @@ def _has_only_busy_cpus(view: View, cause: _Cause) -> bool:
 
 
 def _stage(view: View, cause: _Cause, problem: Problem) -> int:
-    """Return a number that rises with a further failed release, problem of a volume or shortage, or with an expiry."""
+    """Return a number that rises with a further failed release, problem of a volume, shortage, hang or expiry."""
     owner = cause.owner
     if cause.topic is Code.PRESSURE:
         return len(shortages_of(view.node(owner.id)))
+    if owner.kind is SubjectKind.NODE and cause.topic is None and hang_of(view.node(owner.id)):
+        return 1  # a manager is unreachable before it reports its disk
     if owner.kind is SubjectKind.STACK and (release := newest_release(view, owner.name)):
         return release.number
     if owner.kind is SubjectKind.VOLUME:

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Placement, Service, ServiceMode, TaskState, UpdateState
+from core.model import ManagerStatus, Placement, Service, ServiceMode, TaskState, UpdateState
 from core.model.status import NodeReport, ReportCode
 from manager.diagnosis import Code, Severity, of_service
-from manager.diagnosis.cluster import of_objects
+from manager.diagnosis.cluster import of_managers, of_objects
+from manager.notifications.causes import problems_in
 from manager.queries.clients import is_reachable
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
@@ -127,3 +128,14 @@ def test_node_that_is_down_for_its_engine_is_not_described_as_a_silent_daemon(cl
     cluster.change_node("a", status=replace(cluster.node("a").status, relay_responds=True))
     (finding,) = of_objects(cluster.store, cluster.now)
     assert remedy in finding.remedy
+
+
+def test_hung_disk_of_an_unreachable_manager_gets_a_further_message_and_another_remedy(cluster):
+    def problem() -> tuple[int, str]:
+        findings = of_managers([replace(cluster.node("a"), manager=ManagerStatus())])
+        (found,) = problems_in(cluster.store, findings, cluster.now).by_key.values()
+        return found.stage, found.findings[0].remedy.split(",")[0]
+
+    assert problem() == (0, "restart it")
+    report(cluster, "a", DISK)
+    assert problem() == (1, "repair its disk")

@@ -60,6 +60,8 @@ RUNS = {
     "stacks": "stacks",
     "images": "images",
     "releases": "releases",
+    "verdicts": "verdicts --first-seed 1000 --seeds 75",
+    "route_rate": "route_rate",
     "outages": "outages --megabytes 200",
     "routes": "routes",
     "cron": "cron",

@@ -14,13 +14,11 @@ and HAProxy 3.0 from Debian 13.
 """
 
 import argparse
-import io
 import json
 import re
 import socket
 import ssl
 import subprocess
-import tarfile
 import tempfile
 import time
 from collections.abc import Callable, Mapping
@@ -33,7 +31,7 @@ from core.model.routes import Route
 from core.settings.routes import ROUTER_NAME, route_labels
 from tests.clients.run import TRAEFIK, install_from_conda
 from tests.clients.traefik_image import IMAGE, import_traefik
-from tests.e2e.routes.newer_haproxy import haproxy_folder
+from tests.e2e.routes.newer_haproxy import HAPROXY_3_IMAGE, use_haproxy_3
 from tests.support.lab.cluster import CONFIG, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.servers.pebble import Pebble, run_pebble, server_certificate
 
@@ -52,7 +50,6 @@ POST_URLS = {
     "idempotent": f"https://{IDEMPOTENT_HOST}/",
 }
 POST_SCRIPT = 'wrk.method = "POST"\nwrk.body = "item=1"\n'
-HAPROXY_3_IMAGE = "haproxy:3.0"
 ROUTES, ROUTES_OF_A_SERVICE = 1_000, 100
 DEFAULTS = "defaults\n mode http\n timeout connect 5s\n timeout client 1m\n timeout server 1m\n"
 BACKEND = DEFAULTS + "frontend web\n bind :8000\n http-request return status 200 content-type text/plain string ok\n"
@@ -150,23 +147,6 @@ def create_proxies(cluster: Cluster) -> None:
     create("traefik", PORTS["traefik"], config, "--no-resolve-image", IMAGE, *options)
 
 
-def use_haproxy_3(cluster: Cluster) -> None:
-    """Give the router and the proxies that are configured by hand an image with HAProxy 3.0."""
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w") as tar:
-        tar.add(haproxy_folder("3.0") / "usr", "usr")
-        for name in ("lib", "lib64"):
-            link = tarfile.TarInfo(name)
-            link.type = tarfile.SYMTYPE
-            link.linkname = f"usr/{name}"
-            tar.addfile(link)
-    for host in cluster.hosts:
-        host.run("docker", "import", "-", HAPROXY_3_IMAGE, input=archive.getvalue(), timeout=300)
-    cluster.pyswarm("m1", "router", "update", f"--image={HAPROXY_3_IMAGE}")
-    for service in ("haproxy", "closing"):
-        cluster.pyswarm("m1", "service", "update", "--no-resolve-image", f"--image={HAPROXY_3_IMAGE}", service)
-
-
 def requests_per_second(hosts_file: Path, url: str, flags: str) -> float:
     """Run wrk with its own /etc/hosts, because it takes the name for TLS from the URL."""
     script = f"mount --bind {hosts_file} /etc/hosts && wrk -t1 -c32 {flags} {url}"
@@ -195,6 +175,8 @@ def request_rates(cluster: Cluster, folder: Path, rounds: int, seconds: int) -> 
     gets = compare(GET_URLS)
     posts = {"system": compare(POST_URLS, f"-s {post_script}")}
     use_haproxy_3(cluster)
+    for service in ("haproxy", "closing"):
+        cluster.pyswarm("m1", "service", "update", "--no-resolve-image", f"--image={HAPROXY_3_IMAGE}", service)
     posts["haproxy_3"] = compare(POST_URLS, f"-s {post_script}")
     return {"requests": gets, "posts": posts}
 

@@ -826,10 +826,12 @@ class RoutedService(_message.Message):
     FALLBACK_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
     ENDS_STREAMS_FIELD_NUMBER: _builtins.int
+    AVOIDS_OUTLIERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     canary_share: _builtins.int
     ends_streams: _builtins.bool
+    avoids_outliers: _builtins.bool
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
     @_builtins.property
@@ -852,10 +854,11 @@ class RoutedService(_message.Message):
         fallback: Global___Fallback | None = ...,
         maintenance: _model_pb2.Maintenance | None = ...,
         ends_streams: _builtins.bool = ...,
+        avoids_outliers: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fallback", b"fallback", "maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "ends_streams", b"ends_streams", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoids_outliers", b"avoids_outliers", "canary_share", b"canary_share", "ends_streams", b"ends_streams", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1000,6 +1003,7 @@ class RouteTraffic(_message.Message):
     LATENCY_FIELD_NUMBER: _builtins.int
     REFUSING_FIELD_NUMBER: _builtins.int
     ABORTS_FIELD_NUMBER: _builtins.int
+    BROKEN_OFF_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     route_key: _builtins.str
     is_canary: _builtins.bool
@@ -1009,6 +1013,7 @@ class RouteTraffic(_message.Message):
     failed_connections: _builtins.int
     latency: _builtins.int
     aborts: _builtins.int
+    broken_off: _builtins.int
     @_builtins.property
     def refusing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1024,30 +1029,111 @@ class RouteTraffic(_message.Message):
         latency: _builtins.int = ...,
         refusing: _abc.Iterable[_builtins.str] | None = ...,
         aborts: _builtins.int = ...,
+        broken_off: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "broken_off", b"broken_off", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RouteTraffic: _TypeAlias = RouteTraffic  # noqa: Y015
 
 @_typing.final
+class SampledRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    WAITED_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    IS_CANARY_FIELD_NUMBER: _builtins.int
+    id: _builtins.int
+    started_at: _builtins.int
+    path: _builtins.str
+    outcome: _builtins.int
+    waited: _builtins.int
+    url: _builtins.int
+    source: _builtins.int
+    target: _builtins.int
+    is_canary: _builtins.bool
+    def __init__(
+        self,
+        *,
+        id: _builtins.int = ...,
+        started_at: _builtins.int = ...,
+        path: _builtins.str = ...,
+        outcome: _builtins.int = ...,
+        waited: _builtins.int = ...,
+        url: _builtins.int = ...,
+        source: _builtins.int = ...,
+        target: _builtins.int = ...,
+        is_canary: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_canary", b"is_canary", "outcome", b"outcome", "path", b"path", "source", b"source", "started_at", b"started_at", "target", b"target", "url", b"url", "waited", b"waited"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SampledRequest: _TypeAlias = SampledRequest  # noqa: Y015
+
+@_typing.final
+class RouteSample(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    ROUTE_KEY_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    service_id: _builtins.str
+    route_key: _builtins.str
+    @_builtins.property
+    def requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___SampledRequest]: ...
+    def __init__(
+        self,
+        *,
+        service_id: _builtins.str = ...,
+        route_key: _builtins.str = ...,
+        requests: _abc.Iterable[Global___SampledRequest] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["requests", b"requests", "route_key", b"route_key", "service_id", b"service_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteSample: _TypeAlias = RouteSample  # noqa: Y015
+
+@_typing.final
 class RouterTraffic(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ROUTES_FIELD_NUMBER: _builtins.int
+    SAMPLES_FIELD_NUMBER: _builtins.int
+    SENT_AT_FIELD_NUMBER: _builtins.int
+    OUTLIERS_FIELD_NUMBER: _builtins.int
+    sent_at: _builtins.int
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteTraffic]: ...
+    @_builtins.property
+    def samples(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteSample]: ...
+    @_builtins.property
+    def outliers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         routes: _abc.Iterable[Global___RouteTraffic] | None = ...,
+        samples: _abc.Iterable[Global___RouteSample] | None = ...,
+        sent_at: _builtins.int = ...,
+        outliers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["routes", b"routes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["outliers", b"outliers", "routes", b"routes", "samples", b"samples", "sent_at", b"sent_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1263,6 +1349,8 @@ class RouteStatus(_message.Message):
     RECENT_FIELD_NUMBER: _builtins.int
     REFUSING_FIELD_NUMBER: _builtins.int
     LATEST_FIELD_NUMBER: _builtins.int
+    OUTLIERS_FIELD_NUMBER: _builtins.int
+    OUTAGE_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     route_key: _builtins.str
     @_builtins.property
@@ -1271,6 +1359,10 @@ class RouteStatus(_message.Message):
     def refusing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def latest(self) -> Global___RouteCounts: ...
+    @_builtins.property
+    def outliers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def outage(self) -> _model_pb2.Regression: ...
     def __init__(
         self,
         *,
@@ -1279,10 +1371,12 @@ class RouteStatus(_message.Message):
         recent: Global___RouteCounts | None = ...,
         refusing: _abc.Iterable[_builtins.str] | None = ...,
         latest: Global___RouteCounts | None = ...,
+        outliers: _abc.Iterable[_builtins.str] | None = ...,
+        outage: _model_pb2.Regression | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "recent", b"recent"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "outage", b"outage", "recent", b"recent"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "recent", b"recent", "refusing", b"refusing", "route_key", b"route_key", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "outage", b"outage", "outliers", b"outliers", "recent", b"recent", "refusing", b"refusing", "route_key", b"route_key", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

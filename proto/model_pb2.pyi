@@ -6062,6 +6062,7 @@ class ReleaseOptions(_message.Message):
     COMMIT_TIME_FIELD_NUMBER: _builtins.int
     IS_RESTART_FIELD_NUMBER: _builtins.int
     MAY_STOP_FIRST_FIELD_NUMBER: _builtins.int
+    ACCEPTS_ERRORS_FIELD_NUMBER: _builtins.int
     is_ordered: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -6073,6 +6074,7 @@ class ReleaseOptions(_message.Message):
     by: _builtins.str
     commit_time: _builtins.int
     is_restart: _builtins.bool
+    accepts_errors: _builtins.bool
     @_builtins.property
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6096,10 +6098,11 @@ class ReleaseOptions(_message.Message):
         commit_time: _builtins.int = ...,
         is_restart: _builtins.bool = ...,
         may_stop_first: _abc.Iterable[_builtins.str] | None = ...,
+        accepts_errors: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6457,16 +6460,21 @@ class ReleaseWatch(_message.Message):
     OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     PASSED_AT_FIELD_NUMBER: _builtins.int
     REPEATED_AT_FIELD_NUMBER: _builtins.int
+    EVIDENCE_FIELD_NUMBER: _builtins.int
+    IS_PROLONGED_FIELD_NUMBER: _builtins.int
     requests_before: _builtins.int
     errors_before: _builtins.int
     has_counts: _builtins.bool
     is_over: _builtins.bool
     passed_at: _builtins.int
     repeated_at: _builtins.int
+    is_prolonged: _builtins.bool
     @_builtins.property
     def withdrawn(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def old_clients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def evidence(self) -> Global___Evidence: ...
     def __init__(
         self,
         *,
@@ -6478,14 +6486,82 @@ class ReleaseWatch(_message.Message):
         old_clients: _abc.Iterable[_builtins.str] | None = ...,
         passed_at: _builtins.int = ...,
         repeated_at: _builtins.int = ...,
+        evidence: Global___Evidence | None = ...,
+        is_prolonged: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "has_counts", b"has_counts", "is_over", b"is_over", "old_clients", b"old_clients", "passed_at", b"passed_at", "repeated_at", b"repeated_at", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "evidence", b"evidence", "has_counts", b"has_counts", "is_over", b"is_over", "is_prolonged", b"is_prolonged", "old_clients", b"old_clients", "passed_at", b"passed_at", "repeated_at", b"repeated_at", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReleaseWatch: _TypeAlias = ReleaseWatch  # noqa: Y015
+
+@_typing.final
+class Evidence(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
+    WORSE_PATHS_FIELD_NUMBER: _builtins.int
+    WORST_FIELD_NUMBER: _builtins.int
+    requests: _builtins.int
+    paths: _builtins.int
+    worse_paths: _builtins.int
+    @_builtins.property
+    def worst(self) -> _containers.RepeatedCompositeFieldContainer[Global___Regression]: ...
+    def __init__(
+        self,
+        *,
+        requests: _builtins.int = ...,
+        paths: _builtins.int = ...,
+        worse_paths: _builtins.int = ...,
+        worst: _abc.Iterable[Global___Regression] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["paths", b"paths", "requests", b"requests", "worse_paths", b"worse_paths", "worst", b"worst"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Evidence: _TypeAlias = Evidence  # noqa: Y015
+
+@_typing.final
+class Regression(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTE_KEY_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    FAILED_BEFORE_FIELD_NUMBER: _builtins.int
+    REQUESTS_BEFORE_FIELD_NUMBER: _builtins.int
+    route_key: _builtins.str
+    path: _builtins.str
+    outcome: _builtins.int
+    failed: _builtins.int
+    requests: _builtins.int
+    failed_before: _builtins.int
+    requests_before: _builtins.int
+    def __init__(
+        self,
+        *,
+        route_key: _builtins.str = ...,
+        path: _builtins.str = ...,
+        outcome: _builtins.int = ...,
+        failed: _builtins.int = ...,
+        requests: _builtins.int = ...,
+        failed_before: _builtins.int = ...,
+        requests_before: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "failed_before", b"failed_before", "outcome", b"outcome", "path", b"path", "requests", b"requests", "requests_before", b"requests_before", "route_key", b"route_key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Regression: _TypeAlias = Regression  # noqa: Y015
 
 @_typing.final
 class RemovedService(_message.Message):

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from core.model.meta import Meta
 from core.model.network import NetworkAddress, NetworkSpec
+from core.model.requests import Evidence
 from core.model.spec import ConfigSpec, SecretSpec, ServiceSpec
 
 
@@ -43,6 +44,8 @@ class ReleaseOptions:
     """Whether the release replaces tasks, and keeps the services' settings."""
     may_stop_first: tuple[str, ...] = ()
     """The names of the services whose files demand no order. They stop first if there is no room for one more task."""
+    accepts_errors: bool = False
+    """Whether failed requests only cause a warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +145,7 @@ class ReleaseWatch:
     """The state of a release that keeps the old version until the new one has proved itself."""
 
     requests_before: int = 0
-    """The requests to the stack's routes before the release."""
+    """The latest requests to the stack's routes before the release. A new leader knows nothing else about them."""
     errors_before: int = 0
     has_counts: bool = False
     is_over: bool = False
@@ -151,6 +154,10 @@ class ReleaseWatch:
     """The ids of the services to be removed, once only `old_clients` reach them. The watch shows who misses them."""
     old_clients: tuple[str, ...] = ()
     """The ids of the tasks that the release replaces or removes."""
+    is_prolonged: bool = False
+    """Whether the watch has had to wait for more requests."""
+    evidence: Evidence | None = None
+    """Set at the end of the watch of a stack with routes, from feature level 8."""
     passed_at: int = 0
     repeated_at: int = 0
     """When a second watch began, because connection pools had stayed with the old tasks during the first."""

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from core.model.requests import RouteSample
 from core.model.routes import Maintenance, Route
 
 
@@ -65,6 +66,8 @@ class RoutedService:
     """They ignore this too."""
     ends_streams: bool = False
     """Whether a task that leaves `servers` loses its endless streams. Routers up to version 0.5.0 ignore it."""
+    avoids_outliers: bool = False
+    """Whether a task that does clearly worse than the others gets no new clients for a while."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,12 +144,19 @@ class RouteTraffic:
     """The ids of the tasks that refuse connections. It is valid until the next report about the route."""
     aborts: int = 0
     """Requests whose client has left before the end of the response. `requests` has those whose response had begun."""
+    broken_off: int = 0
+    """Those of `server_errors` that no sample shows as such: the task has closed, and the client got no 5xx status."""
 
 
 @dataclass(frozen=True, slots=True)
 class RouterTraffic:
     routes: tuple[RouteTraffic, ...] = ()
     """Only the routes whose figures have changed."""
+    samples: tuple[RouteSample, ...] = ()
+    sent_at: int = 0
+    """By the clock of the samples. It is 0 from routers up to version 0.5.0, which take none."""
+    outliers: tuple[str, ...] = ()
+    """The ids of the tasks that the router avoids. It repeats them every second."""
 
 
 class RouterProxy(Protocol):

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from core.model.requests import Regression
+
 
 @dataclass(frozen=True, slots=True)
 class RouteCounts:
@@ -50,12 +52,16 @@ class RouteStatus:
     """The ids of the tasks that refuse a router's connections."""
     latest: RouteCounts = RouteCounts()
     """The counts of the last ten seconds. Leaders before version 0.5.0 send none."""
+    outliers: tuple[str, ...] = ()
+    """The ids of the tasks that a router avoids, because they do clearly worse than the others."""
+    outage: Regression | None = None
+    """Set if most requests of the last minute have failed. It has no path."""
 
 
 @dataclass(frozen=True, slots=True)
 class RoutingStatus:
     routes: tuple[RouteStatus, ...] = ()
-    """Only the routes with recent requests or with tasks that refuse connections."""
+    """Only the routes with recent requests or with problems."""
     pending: tuple[str, ...] = ()
     """The ids of the services whose current routes the routers have not confirmed yet."""
 

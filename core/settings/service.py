@@ -6,7 +6,7 @@ from functools import cached_property
 
 from core.model import ServiceSpec, TaskSpec
 from core.model.routes import Route
-from core.settings import quorum, updates
+from core.settings import outliers, quorum, updates
 from core.settings.autoscale import Autoscale, kept_replicas, valid_autoscale
 from core.settings.canary import Canary, valid_canary
 from core.settings.cron import Cron, valid_cron
@@ -26,6 +26,10 @@ class ServiceSettings:
     def autoscale(self) -> Autoscale | None:
         """Set if the autoscaler owns the number of replicas in a service's spec."""
         return valid_autoscale(self._labels) if self._has_replicas else None
+
+    @cached_property
+    def avoids_outliers(self) -> bool:
+        return (outliers.FAMILY.valid(self._labels) or outliers.OutlierSettings()).are_avoided
 
     @cached_property
     def canary(self) -> Canary | None:

@@ -15,6 +15,7 @@ from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
 from manager.diagnosis.releases import since_release, suspected_release
+from manager.diagnosis.requests import of_failing_requests, of_outlier
 from manager.diagnosis.service import of_service
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.finding import (
@@ -43,8 +44,6 @@ from manager.routing.settings import outdated_routers, router_of, router_service
 from manager.routing.traffic import LONGEST_LATEST
 from manager.state.store import View
 from manager.state.store.level import level_of
-
-_FEWEST_FAILURES = 5
 
 
 def url_of(view: View, route: Route) -> str:
@@ -206,6 +205,7 @@ class RouteCheck:
                 is_undecided=self._now - task.meta.updated_at < START_TIME,
                 port=port,
             )
+        yield from (of_outlier(self._view, task) for task, _ in working if task.id in status.outliers)
         if not working or any(item.severity is Severity.ERROR or item.is_undecided for item in others):
             return
         if service.id in self._pending:
@@ -220,22 +220,9 @@ class RouteCheck:
                 yield from self._failing(service, route, url, status)
 
     def _failing(self, service: Service, route: Route, url: str, status: RouteStatus) -> Iterator[Finding]:
-        """Yield a finding if most requests of the last minute have failed, unless the latest ones have succeeded."""
-        recent = status.recent
-        if recent.server_errors < _FEWEST_FAILURES or not recent.mostly_fail:
+        finding = of_failing_requests(service, route, url, status)
+        if finding is None:
             return
-        if status.latest.requests and not status.latest.mostly_fail:
-            return
-        remedy = "read the tasks' output"
-        if recent.server_errors < recent.requests:
-            count = f"{recent.server_errors} of {recent.requests}"
-        else:
-            count = f"all {recent.requests}"
-            if route.protocol != HTTPS:
-                remedy = f"if the port expects TLS, give the route `protocol: https`; else {remedy}"
-        message = f"{count} requests to {url} have failed in the last minute"
-        command = f"pyswarm service logs {service.spec.name}"
-        finding = Finding(Code.FAILING_REQUESTS, Severity.WARNING, message, remedy, command=command)
         release = suspected_release(self._view, service, self._now)
         yield since_release(finding, release) if release else finding
 

@@ -35,8 +35,8 @@ _TO_BECOME_READY = {
     ReadyState.WRONG_ADDRESS: "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the "
     "environment variable HOSTNAME=0.0.0.0",
     ReadyState.NO_RESPONSE: "if the program does not just load slowly, check that it speaks the route's protocol",
-    ReadyState.SERVER_ERROR: "correct the program, so that it responds to the route's path; to start it unchecked, set "
-    f"the service's label {ready.LABEL}={ready.OFF}",
+    ReadyState.SERVER_ERROR: "correct the program, so that it responds to the route's path or `check`; to start it "
+    f"unchecked, set the service's label {ready.LABEL}={ready.OFF}",
 }
 
 

@@ -28,6 +28,7 @@ _URGENT_WARNINGS = (
     Code.MEMBERS,
     Code.OFTEN_SILENT,
     Code.OUT_OF_MEMORY,
+    Code.OUTLIER,
     Code.PRESSURE,
     Code.RELEASE,
     Code.ROLLED_BACK,
@@ -45,6 +46,7 @@ _REPORTED_SEPARATELY = (
 )
 """Other problems of the same subject must not hide these."""
 _EFFECTS_OF_A_LOST_NODE = (
+    Code.OUTLIER,
     Code.NODE,
     Code.MEMBERS,
     Code.PLACEMENT,

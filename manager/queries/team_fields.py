@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from core import model
 from core.model.routes import Route
-from core.settings import autoscale, canary, cron, quorum, ready, sidecars, updates, volumes
+from core.settings import autoscale, canary, cron, outliers, quorum, ready, sidecars, updates, volumes
 from core.settings.label_families import AnyFamily
 
 
@@ -89,7 +89,14 @@ RESERVED_LABELS = ("pyswarm.", "io.pyswarm.", "com.docker.swarm.", "traefik.")
 """A label that begins like this, in any case, must be in LABELS. Traefik's labels would bypass the team's domains."""
 LABELS = {
     "service": _labels_of(
-        autoscale.FAMILY, canary.FAMILY, cron.FAMILY, quorum.FAMILY, ready.FAMILY, sidecars.FAMILY, updates.FAMILY
+        autoscale.FAMILY,
+        canary.FAMILY,
+        cron.FAMILY,
+        outliers.FAMILY,
+        quorum.FAMILY,
+        ready.FAMILY,
+        sidecars.FAMILY,
+        updates.FAMILY,
     )
     + " pyswarm.route.* pyswarm.ordered pyswarm.proxy-protocol pyswarm.shared-paths"
     + " pyswarm.one-off pyswarm.one-off-stack pyswarm.one-off-terminal",

@@ -233,8 +233,9 @@ class RouterTable:
             share = share_of(service)
             maintenance = maintenance_of(view, service)
             ends_streams = settings_of(service.spec).updates.end_streams
+            avoids = settings_of(service.spec).avoids_outliers
             routed = RoutedService(
-                service_id, name, routes, servers, share, passwords, fallback, maintenance, ends_streams
+                service_id, name, routes, servers, share, passwords, fallback, maintenance, ends_streams, avoids
             )
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)

@@ -1,9 +1,9 @@
 """Sums the traffic that the routers report to the leader."""
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from math import sqrt
+from types import MappingProxyType
 from typing import NamedTuple
 
 from core.clock import SECOND
@@ -14,6 +14,9 @@ from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.queries.tasks import is_dead, is_live
 from manager.state.store import Commit, Store
+from manager.verdict.outages import outage_of
+from manager.verdict.request_log import RequestLog
+from manager.verdict.route_logs import RouteLogs, requests_in
 
 _RECENT = 60 * SECOND
 _BUCKET = 5 * SECOND
@@ -23,8 +26,8 @@ LONGEST_LATEST = _LATEST + _BUCKET
 REPORT_DELAY = 2 * SECOND
 """The time (ns) within which routers report the end of a request."""
 _MAX_COUNT = 2**32
-_STANDARD_ERRORS = 3
-"""How clearly the old tasks must do better where chance could explain a difference."""
+_OUTLIER_TIME = 10 * SECOND
+"""For how long (ns) the report of an outlier is valid."""
 
 
 class ServiceTraffic(NamedTuple):
@@ -32,6 +35,8 @@ class ServiceTraffic(NamedTuple):
     canary: RouteCounts = RouteCounts()
     refusing: frozenset[str] = frozenset()
     """The ids of the tasks that refuse a router's connections now."""
+    logs: Mapping[str, RequestLog] = MappingProxyType({})
+    """By the keys of the service's routes."""
 
 
 Traffic = Callable[[str], ServiceTraffic]
@@ -62,6 +67,11 @@ class _RouteRow:
 class _ServiceRow:
     routes: dict[str, _RouteRow] = field(default_factory=dict)
     totals: ServiceTraffic = field(default_factory=ServiceTraffic)
+    outliers: dict[str, int] = field(default_factory=dict)
+    """Maps task ids to the times of their last reports."""
+
+    def current_outliers(self, now: int) -> dict[str, int]:
+        return {task_id: time for task_id, time in self.outliers.items() if now < time + _OUTLIER_TIME}
 
 
 class TrafficTable:
@@ -73,6 +83,7 @@ class TrafficTable:
 
     def __init__(self, store: Store) -> None:
         self._store = store
+        self._logs = RouteLogs(store)
         self._services: dict[str, _ServiceRow] = {}
         for service in store.services():
             self._follow(service.id)
@@ -82,16 +93,26 @@ class TrafficTable:
         """Add a node's report. Ignore it if the node runs no router, and ignore routes that do not exist."""
         if not self._runs_router(node_id):
             return
-        for report in traffic.routes:
+        self._add_sums(node_id, traffic.routes, now)
+        for service_id, key, requests in requests_in(traffic, now):
+            if (service := self._services.get(service_id)) and (log := service.totals.logs.get(key)):
+                log.add(requests, now)
+        for task in filter(None, map(self._store.task, traffic.outliers)):
+            if service := self._services.get(task.service_id):
+                service.outliers = service.current_outliers(now) | {task.id: now}
+
+    def _add_sums(self, node_id: str, reports: Iterable[RouteTraffic], now: int) -> None:
+        for report in reports:
             service = self._services.get(report.service_id)
             row = service.routes.get(report.route_key) if service is not None else None
             if service is None or row is None:
                 continue
-            counts, (stable, canary, _) = _counts_of(report), service.totals
+            counts = _counts_of(report)
             row.count(counts, now)
-            service.totals = (
-                ServiceTraffic(stable, canary + counts) if report.is_canary else ServiceTraffic(stable + counts, canary)
-            )
+            if report.is_canary:
+                service.totals = service.totals._replace(canary=service.totals.canary + counts)
+            else:
+                service.totals = service.totals._replace(stable=service.totals.stable + counts)
             row.refusing.pop((node_id, report.is_canary), None)
             if refusing := self._live_tasks(report.service_id, report.refusing):
                 row.refusing = {key: ids for key, ids in row.refusing.items() if self._runs_router(key[0])}
@@ -122,10 +143,14 @@ class TrafficTable:
         return RoutingStatus(routes, tuple(service_id for service_id in known if service_id in pending))
 
     def _routes(self, service_id: str, now: int) -> Iterator[RouteStatus]:
-        for key, row in self._services[service_id].routes.items():
-            recent, refusing = row.since(now - _RECENT), self._refusing(service_id, row)
-            if refusing or recent != RouteCounts():
-                yield RouteStatus(service_id, key, recent, tuple(sorted(refusing)), row.since(now - _LATEST))
+        service = self._services[service_id]
+        outliers = tuple(sorted(service.current_outliers(now)))
+        for key, row in service.routes.items():
+            refusing = tuple(sorted(self._refusing(service_id, row)))
+            outage = outage_of(service.totals.logs[key], now)
+            recent = row.since(now - _RECENT)
+            if refusing or outliers or outage or recent != RouteCounts():
+                yield RouteStatus(service_id, key, recent, refusing, row.since(now - _LATEST), outliers, outage)
 
     def _refusing(self, service_id: str, row: _RouteRow) -> frozenset[str]:
         reported = (task for (node, _), ids in row.refusing.items() if self._runs_router(node) for task in ids)
@@ -153,16 +178,11 @@ class TrafficTable:
         elif (routes := settings_of(service.spec).routes) or service_id in self._services:
             known = self._services.setdefault(service_id, _ServiceRow())
             known.routes = {route.key: known.routes.get(route.key) or _RouteRow(route.port) for route in routes}
+            known.totals = known.totals._replace(logs=self._logs.of_service(service))
             for route in routes:
                 row = known.routes[route.key]
                 if row.port != route.port:
                     row.port, row.refusing = route.port, {}
-
-
-def is_clearly_worse(bad: int, total: int, old_bad: int, old_total: int) -> bool:
-    """Return whether the first rate is higher than the second by a two-proportion z-test."""
-    both = (bad + old_bad) / (total + old_total)
-    return bad / total - old_bad / old_total > _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / total + 1 / old_total))
 
 
 def _counts_of(report: RouteTraffic) -> RouteCounts:

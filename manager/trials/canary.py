@@ -1,12 +1,13 @@
 """Takes the steps of a canary update, and judges the requests of its new tasks."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from math import ceil
+from math import ceil, sqrt
 
 from core.clock import SECOND
 from core.ids import IdSource
 from core.model import Service, Task, TaskState, Trial, UpdateState, UpdateStatus
+from core.model.requests import OUTCOME_TEXTS
 from core.model.traffic import RouteCounts
 from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
@@ -14,14 +15,18 @@ from core.units import format_duration
 from manager.orchestrator.update_details import canary_errors, with_message
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.tasks import counts_as_running, is_live, is_wanted, replicas_of
-from manager.routing.traffic import REPORT_DELAY, ServiceTraffic, is_clearly_worse
+from manager.routing.traffic import REPORT_DELAY, ServiceTraffic
 from manager.state.store import Transaction, View
 from manager.trials.status import promote, start_new_tasks, undo_trial
+from manager.verdict.judge import judge
+from manager.verdict.request_log import RequestLog
 
 _STORE_PERIOD = 3 * SECOND
 """The shortest time (ns) between two writes that change only the counts."""
 OPENING_TIME = 60 * SECOND
 """For how long (ns) a canary may refuse connections. Without a health check, a task runs before its port is open."""
+_STANDARD_ERRORS = 3
+"""How clearly the old tasks must do better where chance could explain a difference."""
 _MIN_ABORTS = 5
 """Fewer aborts never cause a rollback, because clients also leave for their own reasons."""
 
@@ -58,7 +63,8 @@ def advance_canary(
     if settings is None:
         return
     status = seen.status
-    if counts := too_many_errors(status, settings) or too_many_aborts(status, settings):
+    over_limit = too_many_errors(status, settings) or too_many_aborts(status, settings)
+    if counts := over_limit or _why_broken(seen.sums.logs, status, settings, now):
         undo_trial(tx, service, canary_errors(counts), now)
         return
     running = sum(condition_of(tx, task) in RUNS for task in canaries)
@@ -123,6 +129,26 @@ def too_many_aborts(status: Trial, settings: Canary) -> str:
         f"clients gave up on {status.aborts} of {total} requests to the new tasks "
         f"({100 * status.aborts / total:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
     )
+
+
+def is_clearly_worse(bad: int, total: int, old_bad: int, old_total: int) -> bool:
+    """Return whether the first rate is higher than the second by a two-proportion z-test."""
+    both = (bad + old_bad) / (total + old_total)
+    return bad / total - old_bad / old_total > _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / total + 1 / old_total))
+
+
+def _why_broken(logs: Mapping[str, RequestLog], status: Trial, settings: Canary, now: int) -> str:
+    """Return how the new tasks fail where the old ones work, or an empty string. Allow what `max_errors` does."""
+    for key, log in logs.items() if status.step_started_at else ():
+        requests = log.since(status.step_started_at)
+        new = [request for request in requests if request.is_canary]
+        if not new:
+            continue
+        broken = judge(new, log.baseline(now, old_tasks_since=status.step_started_at), now).broken
+        if broken and 100 * broken.failed > settings.max_errors * max(MIN_REQUESTS, len(new)):
+            counts = f"{broken.failed} of {len(new)} requests to the new tasks {OUTCOME_TEXTS[broken.outcome]}"
+            return f"{counts} on {key} (max_errors is {settings.max_errors:g}%)"
+    return ""
 
 
 def _started(status: Trial, share: int, now: int) -> Trial:

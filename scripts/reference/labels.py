@@ -5,7 +5,7 @@ from pathlib import Path
 from string import Template
 from typing import Any
 
-from core.settings import quorum, ready, updates, volumes
+from core.settings import outliers, quorum, ready, updates, volumes
 from core.settings.label_families import Family, Setting
 from pyswarm.client.inputs.families import FAMILIES
 from scripts.reference.markdown import code, table
@@ -19,6 +19,7 @@ def blocks() -> Iterator[str]:
     )
     yield Template(Path(__file__).with_name("labels_page.md").read_text().strip()).substitute(
         services=table(("label", "flag", "compose key"), of_services),
+        outliers=_table(outliers.FAMILY),
         quorum=_table(quorum.FAMILY),
         ready=_table(ready.FAMILY),
         updates=_table(updates.FAMILY),

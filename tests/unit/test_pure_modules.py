@@ -51,6 +51,7 @@ PURE_MODULES = {
     "manager/streams/logbroker": "order part",
     "manager/streams/watch": "history selector",
     "manager/trials": "*",
+    "manager/verdict": "*",
     "manager/teams": "*",
     "manager/workloads": "cron cron_findings cron_runs job_checks jobs one_offs sidecars",
     "manager/workloads/autoscaler": "checks controller decision findings readings",

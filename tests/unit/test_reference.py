@@ -5,7 +5,7 @@ import re
 import click
 import pytest
 
-from core.settings import proxy_protocol, quorum, ready, routes, socket_mounts, updates, volumes
+from core.settings import outliers, proxy_protocol, quorum, ready, routes, socket_mounts, updates, volumes
 from manager.queries.update_order import ORDERED
 from pyswarm.cli.main import cli
 from pyswarm.client.compose.keys import rows
@@ -72,7 +72,7 @@ def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
     shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
     labels |= {
         row.label
-        for family in (*FAMILIES, quorum.FAMILY, ready.FAMILY, updates.FAMILY)
+        for family in (*FAMILIES, outliers.FAMILY, quorum.FAMILY, ready.FAMILY, updates.FAMILY)
         for row in family.settings.values()
     }
     assert set(shown) == labels - {volumes.PREFIX} | {f"{routes.PREFIX}NAME.KEY"}

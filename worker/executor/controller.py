@@ -12,8 +12,6 @@ from typing import Any
 
 from core.clock import SECOND
 from core.docker.images import engine_name
-from core.linux.priority import protect_from_oom_killer
-from core.linux.systemd import reserve_for_router
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
 from core.settings import kills
@@ -51,6 +49,7 @@ from worker.executor.user_ids import user_id_of
 from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy
+from worker.router.supervision import supervise
 from worker.task_errors import ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
 from worker.volumes.first_copies import FirstCopies
 
@@ -177,8 +176,7 @@ class ContainerController:
             status = self._task.status
             self._observed = Observed(status.container, status.ports, readiness=status.readiness)
         if is_router(self._task) and (router := self._observed.container) is not None:
-            protect_from_oom_killer(router.pid)
-            await asyncio.to_thread(reserve_for_router, router.pid, router.container_id)
+            await self._check(container, await supervise(self._proxy(), self._task.id, router, container.ended))
         watching = asyncio.create_task(self._watch_ports())
         try:
             with await self._sockets_checked(container), self._volumes_watched(container):

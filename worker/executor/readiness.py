@@ -36,6 +36,8 @@ _PROBE_TIMEOUT = 2.0
 """Seconds after which a port counts as one without HTTP."""
 _OTHER_PORT_TIME = 10.0
 """If no port is named, a task that listens only on other ports than the running one is ready after this time (s)."""
+_LOST = (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
+"""A check that has succeeded must not get these. Other statuses may come from a new login."""
 _STATUS_LINE = re.compile(rb"HTTP/\d\.\d (\d{3})")
 
 
@@ -155,9 +157,18 @@ class ReadinessCheck:
         status = await self._status(self._own_address(route.port), route, _RESPONSE_TIMEOUT)
         if status is None:
             return silent
-        if status < HTTPStatus.INTERNAL_SERVER_ERROR or await self._is_error_usual(route):
-            return found
-        return replace(found, state=ReadyState.SERVER_ERROR, http_status=status)
+        if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            has_failed = not await self._is_error_usual(route)
+        else:
+            has_failed = bool(route.check) and status in _LOST and await self._does_peer_succeed(route)
+        return replace(found, state=ReadyState.SERVER_ERROR, http_status=status) if has_failed else found
+
+    async def _does_peer_succeed(self, route: Route) -> bool:
+        status = await self._peer_status(route)
+        return status is not None and status < HTTPStatus.MULTIPLE_CHOICES
+
+    async def _peer_status(self, route: Route) -> int | None:
+        return await self._status(self._peers.address, route, _PEER_TIMEOUT) if self._peers.address else None
 
     def _own_address(self, port: int) -> str:
         """Return the task's address at which the port's clients arrive."""
@@ -167,7 +178,7 @@ class ReadinessCheck:
 
     async def _is_error_usual(self, route: Route) -> bool:
         """Return whether an older task responds with a server error too, or if none responds to a restart."""
-        status = await self._status(self._peers.address, route, _PEER_TIMEOUT) if self._peers.address else None
+        status = await self._peer_status(route)
         return self._peers.has_run if status is None else status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
     async def _status(self, address: str, route: Route, timeout: float) -> int | None:

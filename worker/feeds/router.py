@@ -1,10 +1,13 @@
 """Applies the leader's router state to this node's proxy, and reports the proxy's acks and traffic."""
 
 import asyncio
+import time
+from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from core.codec import decode, encode
+from core.model.requests import RouteSample
 from core.model.router_messages import (
     RouteCertificate,
     RoutedService,
@@ -20,6 +23,7 @@ from worker.feeds.follower import Outbox, Receivers
 
 _Key = tuple[str, str, bool]
 """Service id, route key, and whether the servers are canaries."""
+_MAX_UNSENT_SAMPLES = 400
 
 
 class RouterCopy:
@@ -61,6 +65,8 @@ class RouterFollower:
         self._wake = asyncio.Event()
         self._outbox: Outbox | None = None
         self._unsent: dict[_Key, RouteTraffic] = {}
+        self._samples: deque[RouteSample] = deque(maxlen=_MAX_UNSENT_SAMPLES)
+        self._outliers: tuple[str, ...] = ()
         self._refusing: dict[_Key, tuple[str, ...]] = {}
 
     def open(self, outbox: Outbox) -> Receivers:
@@ -106,12 +112,16 @@ class RouterFollower:
             self._refusing.pop(key, None)
             if report.refusing:
                 self._refusing[key] = report.refusing
-        if self._outbox is not None and self._unsent:
+        self._samples.extend(traffic.samples)
+        self._outliers = traffic.outliers
+        if self._outbox is not None and (self._unsent or self._samples or self._outliers):
             self._outbox.put_later("router_traffic", lambda: encode(self._take_traffic()))
 
     def _take_traffic(self) -> RouterTraffic:
         unsent, self._unsent = self._unsent, {}
-        return RouterTraffic(tuple(unsent.values()))
+        samples = tuple(self._samples)
+        self._samples.clear()
+        return RouterTraffic(tuple(unsent.values()), samples, time.time_ns(), self._outliers)
 
 
 def _added(earlier: RouteTraffic, later: RouteTraffic) -> RouteTraffic:
@@ -124,4 +134,5 @@ def _added(earlier: RouteTraffic, later: RouteTraffic) -> RouteTraffic:
         failed_connections=earlier.failed_connections + later.failed_connections,
         latency=(earlier.latency * earlier.requests + later.latency * later.requests) // max(1, requests),
         aborts=earlier.aborts + later.aborts,
+        broken_off=earlier.broken_off + later.broken_off,
     )

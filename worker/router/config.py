@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from core.model.router_messages import RouterSettings
 from core.settings.proxy_protocol import DRAINED
 from core.settings.routes import CHALLENGE_PATH, H2C, HEALTH_PATH, HTTPS
-from worker.router import streams
+from worker.router import sampling, streams
 from worker.router.layout import PEERS, Layout, Server, networks_of
 
 CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"
@@ -326,6 +326,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         _SECOND_PASS,
         *(_ASSETS.format(scheme=scheme, folder=SOCKET_FOLDER) for scheme in ("http", "https")),
         _LOGINS,
+        sampling.TABLES,
         _lines(_user_lists(layout)),
         _LISTENERS,
         _lines(_header_rules(layout.settings)),
@@ -343,6 +344,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         streams.RULES,
         _FORWARDING,
         f"defaults route-backends\n{defaults}",
+        sampling.RULES,
         _NEW_CONNECTION,
         *map(_lines, backends),
     )
@@ -371,12 +373,16 @@ def switching_commands(old: Layout, new: Layout) -> Iterator[str]:
     for key, server in new.servers.items():
         before = old.servers.get(key)
         if before is None or before.weight != server.weight:
-            yield f"set weight {_server_path(key)} {server.weight}"
+            yield weight_command(key, server.weight)
         if before is None:
             yield f"enable server {_server_path(key)}"
     for key in old.servers:
         if key not in new.servers:
             yield f"disable server {_server_path(key)}"
+
+
+def weight_command(key: tuple[int, str], weight: int) -> str:
+    return f"set weight {_server_path(key)} {weight}"
 
 
 def map_commands(layout: Layout, version: int) -> Iterator[str]:

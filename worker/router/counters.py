@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model.router_messages import RouteTraffic
+from worker.router.outliers import Tally
 
 BACKEND = "BACKEND"
 """The name in the row of a backend itself."""
@@ -37,6 +38,8 @@ class Row(NamedTuple):
     in_flight: int = 0
     latency: int = 0
     is_refusing: bool = False
+    is_down: bool = False
+    tally: Tally = Tally()
 
 
 def activity(table: str) -> dict[str, tuple[str, ...]]:
@@ -91,6 +94,7 @@ def increase(key: TrafficKey, old: Row, new: Row) -> RouteTraffic:
         failed_connections=more.failed_connections,
         latency=new.latency,
         aborts=max(aborted, more.aborts - aborted),
+        broken_off=server_errors - more.server_errors - failed,
     )
 
 
@@ -125,7 +129,10 @@ def _server_row(row: Mapping[str, str]) -> Row:
     )
     # A server that was removed and returns is "UP 1/3" until its next check, which can take as long as `inter`.
     is_refusing = row["status"].startswith(("DOWN", "UP 1/")) and "refused" in row["last_chk"]
-    return Row(counts, int(row["scur"]), int(row["rtime"]) * _MILLISECOND, is_refusing)
+    is_down = row["status"].startswith("DOWN")
+    # The checks of HAProxy deal with failed connections.
+    tally = Tally(int(row["stot"]) - failed_connections, responses - int(row["hrsp_4xx"]) - int(row["hrsp_5xx"]))
+    return Row(counts, int(row["scur"]), int(row["rtime"]) * _MILLISECOND, is_refusing, is_down, tally)
 
 
 def _sum(key: TrafficKey, parts: Sequence[RouteTraffic]) -> RouteTraffic:
@@ -138,4 +145,5 @@ def _sum(key: TrafficKey, parts: Sequence[RouteTraffic]) -> RouteTraffic:
         failed_connections=sum(part.failed_connections for part in parts),
         latency=sum(part.latency * part.requests for part in parts) // max(requests, 1),
         aborts=sum(part.aborts for part in parts),
+        broken_off=sum(part.broken_off for part in parts),
     )

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from core.logs import logger
+from core.model.requests import RouteSample
 from core.model.router_messages import RouteError, RouterState, RouteTraffic
 from worker.router import certificates, config, folder, master
 from worker.router.certificates import Entry
@@ -71,13 +72,15 @@ class Instance:
         self.state, self.errors = state, (*layout.errors, *rejected)
         self._peers = peers
 
-    async def read_traffic(self) -> list[RouteTraffic]:
-        """Return the increases since the last call, and let the old workers end that have no connections."""
+    async def read_traffic(self) -> tuple[list[RouteTraffic], list[RouteSample]]:
+        """Return the increases and samples since the last call. Let the old workers end that have no connections."""
         increases = []
+        samples = []
         for process in self.processes:
             try:
                 connections = await process.read_info()
                 increases += await process.read_traffic()
+                samples += await process.read_samples()
                 if process.is_stopping and not connections:
                     process.close()
             except (OSError, ValueError, LookupError) as error:
@@ -86,7 +89,7 @@ class Instance:
         if self.processes and self.processes[-1].is_closed:
             self.state = None
         self.processes = [process for process in self.processes if not process.is_closed]
-        return increases
+        return increases, samples
 
     async def end_streams(self, task_ids: Collection[str]) -> None:
         """End some of the tasks' endless streams, also in old workers."""

@@ -69,6 +69,8 @@ class Layout:
     errors: tuple[RouteError, ...]
     user_lists: Mapping[str, Mapping[str, str]] = field(repr=False)
     """The users and their hashes, by `_Target.user_list`. The list of a missing or invalid secret is empty."""
+    compared: Mapping[int, tuple[str, ...]]
+    """The names of the servers among which outliers are avoided, by backend."""
 
 
 class _Target(NamedTuple):
@@ -105,6 +107,7 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
     backend_fields: dict[RouteId, str] = {}
     by_host: dict[str, dict[str, tuple[RouteId, Route]]] = {}
     user_lists = {}
+    compared = {}
     for service in state.services:
         for secret in sorted({route.password for route in service.routes if route.password}):
             user_lists[_user_list(secret)] = _users(service.passwords.get(secret, ""))
@@ -119,7 +122,11 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
             by_host.setdefault(route.host, {})[route.path] = (route_id, route)
             number = numbers.setdefault(route_id, len(numbers))
             backend_fields[route_id] = f"route{number}/{_protocol(route)}/{_repeatable(route, usable)}"
-            servers.update(((number, name), server) for name, server in _servers(route, usable, service.canary_share))
+            own = dict(_servers(route, usable, service.canary_share))
+            servers.update(((number, name), server) for name, server in own.items())
+            # A canary that is avoided would never get enough requests for its rollback.
+            if service.avoids_outliers and len(own) > 1 and not any(server.is_canary for server in usable):
+                compared[number] = tuple(own)
     served = {route.key: route for paths in by_host.values() for _, route in paths.values()}
     for key, (route, usable) in _fallbacks(state, served).items():
         number = numbers.setdefault((FALLBACK, key), len(numbers))
@@ -146,7 +153,7 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
                 errors.append(_error(service_id, route, f"the name {_quoted(name)} is invalid or has another route"))
             else:
                 entries.update(redirect)
-    return Layout(state.settings, numbers, servers, entries, tuple(errors), user_lists)
+    return Layout(state.settings, numbers, servers, entries, tuple(errors), user_lists, compared)
 
 
 def _peer_servers(peers: Sequence[str]) -> dict[str, Server]:

@@ -4,13 +4,17 @@ import asyncio
 import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
+from core.model.requests import RouteSample, SampledRequest
 from core.model.router_messages import RouteTraffic
 from core.words import shortened
 from worker.router import certificates, config, counters, folder, streams
+from worker.router.avoidance import Avoidance
 from worker.router.counters import Row, TrafficKey
 from worker.router.layout import FALLBACK, PEERS, Layout, before_map_change, task_of
+from worker.router.sampling import Sampler
 
 TIMEOUT = 30.0
 """Seconds for the responses to one call."""
@@ -52,6 +56,8 @@ class Process:
         self._unchecked: list[str] = []
         """The ids of requests that `end_streams` has listed, but not looked at."""
         self._next_listing = 0.0
+        self._sampler = Sampler()
+        self.avoidance = Avoidance()
 
     @classmethod
     async def connect(cls, task_folder: Path) -> "Process":
@@ -111,6 +117,7 @@ class Process:
         self._record(layout)
         between = before_map_change(old, layout)
         await self._run(adding)
+        await self._avoid_outliers(())  # an outlier may be the only server that remains
         await self._run(config.switching_commands(old, between))
         if layout.entries != old.entries:
             version = int((await self.ask(f"prepare map {config.MAP}")).rpartition(" ")[2])
@@ -133,17 +140,35 @@ class Process:
         return ""
 
     async def read_traffic(self) -> list[RouteTraffic]:
-        """Return the increases since the last call. Only the servers of backends with any activity are read."""
+        """Return the increases since the last call. Read only the active backends, and avoid their outliers."""
         activity = counters.activity(await self.ask("show stat -1 2 -1"))
         changed = (id_ for id_, figures in activity.items() if figures != self._activity.get(id_))
         increases = []
+        active = set()
         if commands := [f"show stat {int(id_)} 6 -1" for id_ in changed]:
             for key, row in counters.rows_of(await self.ask(*commands)).items():
                 old, self._rows[key] = self._rows.get(key, Row()), row
+                active.add(key[0])
                 if row.counts != old.counts and self._is_counted(key):
                     increases.append(counters.increase(self._traffic_key(key), old, row))
         self._activity = activity
+        await self._avoid_outliers(active)
         return increases
+
+    async def read_samples(self) -> list[RouteSample]:
+        """Return the sampled requests that have begun or changed since the last call."""
+        asked_at = time.time_ns()
+        found: dict[int, list[SampledRequest]] = {}
+        for item in self._sampler.take(await self.ask(*self._sampler.commands()), asked_at):
+            key = item.backend, item.server
+            if self._is_counted(key):
+                request = replace(item.request, is_canary=True) if self._is_canary.get(key) else item.request
+                found.setdefault(item.backend, []).append(request)
+        return [RouteSample(*self._routes[number], tuple(requests)) for number, requests in found.items()]
+
+    async def _avoid_outliers(self, active: Collection[int]) -> None:
+        if self.layout is not None:
+            await self.ask(*self.avoidance.commands(self.layout, self._rows, active, time.monotonic()))
 
     async def end_streams(self, task_ids: Collection[str]) -> None:
         """End some of the tasks' endless streams. Further calls end the others."""

@@ -10,6 +10,7 @@ from core.model.router_messages import RouteError, RouterAck, RouterState, Route
 from worker.router import counters, folder, master
 from worker.router.counters import TrafficKey
 from worker.router.instance import Instance
+from worker.router.process import Process
 from worker.router.streams import FormerServers
 from worker.task_errors import TaskError
 
@@ -18,6 +19,10 @@ PERIOD = 1.0
 DRAINING_PERIOD = 0.2
 """The same while a removed server or a stopping router waits for the end of its requests."""
 _START_POLL = 0.05
+_PROBE_PERIOD = 3.0
+"""Seconds between two probes of a router, and the timeout of each."""
+_MISSED_PROBES = 4
+"""Unlike one long timeout, several short ones cannot pass while the whole machine stalls."""
 
 log = logger("worker.router")
 
@@ -81,6 +86,20 @@ class Proxy:
                 return
             await asyncio.sleep(_START_POLL)
 
+    async def until_hung(self, task_id: str) -> None:
+        """Return when HAProxy has left several probes in a row without a response."""
+        missed = 0
+        while missed < _MISSED_PROBES:
+            try:
+                async with asyncio.timeout(_PROBE_PERIOD):
+                    with suppress(OSError, ValueError):  # HAProxy reloads or stops
+                        (await Process.connect(self._tasks_folder / task_id)).close()
+            except TimeoutError:
+                missed += 1
+            else:
+                missed = 0
+                await asyncio.sleep(_PROBE_PERIOD)
+
     async def run(self, on_ack: Callable[[RouterAck], None], on_traffic: Callable[[RouterTraffic], None]) -> None:
         try:
             while True:
@@ -92,7 +111,7 @@ class Proxy:
                 if (state := self._state) is not None:
                     async with self._updating:
                         await self._update(state)
-                    if (traffic := await self._read_traffic()).routes:
+                    if (traffic := await self._read_traffic()) != RouterTraffic():
                         on_traffic(traffic)
                     before, self._ack = self._ack, self._new_ack(state)
                     if waiting or self._ack != before:
@@ -138,14 +157,20 @@ class Proxy:
 
     async def _read_traffic(self) -> RouterTraffic:
         increases = []
+        samples = []
+        outliers: set[str] = set()
         tasks: dict[TrafficKey, set[str]] = {}
         for instance in list(self._instances.values()):
-            increases += await instance.read_traffic()
+            counted, sampled = await instance.read_traffic()
+            increases += counted
+            samples += sampled
             for process in instance.processes[-1:]:
+                outliers.update(process.avoidance.task_ids())
                 for key, task_id in process.refusing_tasks():
                     tasks.setdefault(key, set()).add(task_id)
         reported, self._refusing = self._refusing, {key: tuple(sorted(ids)) for key, ids in tasks.items()}
-        return RouterTraffic(tuple(counters.report(increases, self._refusing, reported)))
+        routes = tuple(counters.report(increases, self._refusing, reported))
+        return RouterTraffic(routes, tuple(samples), outliers=tuple(sorted(outliers)))
 
     async def _end_streams(self, state: RouterState) -> None:
         if self._failures:  # the clients could reconnect to the same tasks

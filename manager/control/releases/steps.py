@@ -73,7 +73,7 @@ def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: b
         release = tx.change(release, state=State.RUNNING)
     routing = leader.routing([service.id for service in services_of(tx, stack).values()])
     if leader.watches is not None:
-        release = leader.watches.store_counts_before(tx, release, routing)
+        release = leader.watches.store_counts_before(tx, release, now)
     if pending_backups(release) and _back_up(tx, release, leader.ids, now):
         return True
     verdicts = Judge(tx, release, routing, now).verdicts()
@@ -109,10 +109,7 @@ def _advance_running(
     give_room(tx, _stored(tx, release), now)
     if tx.mark > mark or leader.watches is None:
         return None
-    cause = leader.watches.observe(tx, release, verdicts, now)
-    if cause is None and leader.watches.has_passed(release, verdicts, now):
-        tx.change(release, watch=replace(release.watch, is_over=True, passed_at=now))
-    return cause
+    return leader.watches.advance(tx, release, verdicts, now)
 
 
 def _advance_revert(

@@ -25,7 +25,7 @@ from core.model import (
     Task,
     UpdateConfig,
 )
-from core.settings import autoscale, cron, paths, quorum, ready, socket_mounts, updates
+from core.settings import autoscale, cron, outliers, paths, quorum, ready, socket_mounts, updates
 from core.settings.task_template import expand, templates_of
 from manager.control.validation.checks import check_count, check_duration, check_size
 from manager.control.validation.task import validate_task_spec
@@ -95,6 +95,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
                 f"{label} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
             )
     _validate_order(spec)
+    outliers.FAMILY.read(spec.labels)
     ready.FAMILY.read(spec.labels)
     updates.FAMILY.read(spec.labels)
     _validate_socket_label(spec)

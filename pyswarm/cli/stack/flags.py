@@ -182,6 +182,11 @@ _SOURCE_OPTIONS = (
     ),
     click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes."),
 )
+accept_errors_option = click.option(
+    "--accept-errors",
+    is_flag=True,
+    help="Keep the release even if requests fail that have worked before, and only warn.",
+)
 _OPTIONS = (
     message_option,
     click.option(
@@ -223,6 +228,7 @@ _OPTIONS = (
         help="Return to the earlier state if the services do not come up, also from a first release. Implies "
         "--detach=false. With =false, the policy safe does not undo a failed release.",
     ),
+    accept_errors_option,
 )
 
 
@@ -256,6 +262,7 @@ def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
         wait=given["detach"] is False or given["timeout"] is not None or bool(given["rollback_on_failure"]),
         timeout=given["timeout"],
         rollback_on_failure=given["rollback_on_failure"],
+        accept_errors=given["accept_errors"],
         policy=given["release_policy"],
         message=given["message"],
         ttl=given["ttl"],

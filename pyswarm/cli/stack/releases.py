@@ -17,13 +17,14 @@ from pyswarm.client.deployment.releases import path_of, require_releases, with_c
 from pyswarm.client.deployment.rollback import cancel_release
 from pyswarm.client.formatting import ago
 from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
+from pyswarm.client.texts.watch import evidence_block, evidence_text
 from pyswarm.common import api
 
 _WITH_CAUSES = 5
-"""The backups and causes of failures of this number of the newest releases are listed below the table."""
+"""The causes of failures, evidence and backups of this number of the newest releases are listed below the table."""
 _COLUMNS = ("Release", "State", "Created", "By", "Commit", "Restorable", "Message")
 LISTING = Listing(
-    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Backups", "Cause")},
+    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Backups", "Cause", "Evidence")},
     raw={},
     table="\t".join(f"{{{{.{name}}}}}" for name in _COLUMNS),
     quiet="{{.Release}}",
@@ -44,6 +45,8 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
     for release in found[:_WITH_CAUSES] if LISTING.is_table(template, quiet) else ():
         if "Cause" in release:
             print_text(f"Release {release['Number']}: {cause_of(release['Cause'])}", err=True)
+        if "Evidence" in release:
+            print_text(evidence_block(release), err=True)
         for restore in release.get("RestoreCommands", ()):
             print_text(f"The data from before release {release['Number']}: {restore}", err=True)
     if names := found[0].get("Differs"):
@@ -62,6 +65,7 @@ def _row(release: api.Release) -> Row:
         Changed=",".join(item["Name"] for item in changed_services(release)),
         Backups=backups_of(release),
         Cause=cause_of(release["Cause"]) if "Cause" in release else "",
+        Evidence=evidence_text(release),
     )
 
 

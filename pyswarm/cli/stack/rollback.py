@@ -5,7 +5,7 @@ import click
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.service.flags import detach_option
-from pyswarm.cli.stack.flags import complete_stacks, default_stack, message_option, wait_options
+from pyswarm.cli.stack.flags import accept_errors_option, complete_stacks, default_stack, message_option, wait_options
 from pyswarm.cli.stack.plan import show_values_option
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.cli.waiting import pass_waiting_client
@@ -21,6 +21,7 @@ from pyswarm.client.lookups import services_by_name
 @click.argument("release", required=False, type=click.IntRange(1, 2**31))
 @click.option("--run-jobs", is_flag=True, help="Also roll back migrations and jobs, which runs them again.")
 @click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes.")
+@accept_errors_option
 @message_option
 @detach_option
 @wait_options
@@ -33,6 +34,7 @@ def rollback(client: Client, /, stack: str | None, release: int | None, **given:
         wait=not given["detach"],
         timeout=given["timeout"],
         rollback_on_failure=False,
+        accept_errors=given["accept_errors"],
         message=given["message"],
     )
     options = with_cluster_settings(client, options, console)

@@ -28,6 +28,8 @@ class DeployOptions(NamedTuple):
     """The limit of the wait in nanoseconds: 0 for no limit, None for the default."""
     rollback_on_failure: bool | None = None
     """Whether to return to the earlier state after a failure; None if the policy decides."""
+    accept_errors: bool = False
+    """Whether requests that fail in the watch only cause a warning."""
     policy: str | None = None
     """The release policy. `with_cluster_settings` replaces None by the cluster's."""
     has_releases: bool = False

@@ -24,6 +24,7 @@ from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import causes_in, findings_of, lines_of
 from pyswarm.client.texts.releases import backup_progress, cause_of, changed_services, ending, progress_of
+from pyswarm.client.texts.watch import evidence_block, live_note
 from pyswarm.common import api
 
 _ENDED_BY_USERS = (Cause.CANCELLED, Cause.SUPERSEDED, Cause.CHANGED)
@@ -87,6 +88,9 @@ class ReleaseWait:
             self._has_ended = True
             if "Cause" in release:
                 raise ReleaseFailed(release, self._errors_after_revert(release))
+            if evidence := release.get("Evidence"):
+                report = self._reporter.warn if evidence["WorsePaths"] else self._reporter.status
+                report(evidence_block(release))
         names = list(dict.fromkeys([*changed, *others]))
         unchanged = set(others) - set(changed) if release else ()
         self._report_outcome(release, names, unchanged)
@@ -176,6 +180,8 @@ class ReleaseWait:
         texts = {item["Name"]: progress_of(item) for item in items}
         texts |= self._detailed_texts(release, busy)
         lines = [Line(name, text) for name, text in texts.items()]
+        if "WatchTime" in release:
+            lines.append(Line(f"release {release['Number']}", live_note(release)))
         return lines + warnings_of([self._details[item["Name"]] for item in busy])
 
     def _detailed_texts(self, release: api.Release, busy: Sequence[api.ReleasedService]) -> dict[str, str]:
@@ -224,6 +230,7 @@ class ReleaseWait:
         if cause["Code"] == Cause.NO_PROGRESS and self._options.is_safe:
             yield "    if it only needs more time, pass a longer --timeout"
         if cause["Code"] == Cause.ERRORS:
+            yield from _evidence_of_failure(release)
             yield from _output_of_new_tasks(release)
         name = cause.get("Service", "")
         found = next((findings_of(item) for item in release["Services"] if item["Name"] == name), [])
@@ -232,6 +239,13 @@ class ReleaseWait:
         for finding in causes_in(found) or earlier:
             message, *rest = lines_of(finding)
             yield from (line for line in (f"    {message}", *rest) if line.strip() not in cause["Message"])
+
+
+def _evidence_of_failure(release: api.Release) -> Iterator[str]:
+    if "Evidence" in release:
+        yield evidence_block(release)
+        if not release.get("IsRestart"):
+            yield "If this is intended, repeat the command with --accept-errors"
 
 
 def _output_of_new_tasks(release: api.Release) -> Iterator[str]:

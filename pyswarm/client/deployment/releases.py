@@ -21,7 +21,7 @@ from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.failover import Effect
 from pyswarm.client.retry import across_restarts
 from pyswarm.common import api
-from pyswarm.common.json_objects import omit_none
+from pyswarm.common.json_objects import omit_none, omit_zero
 
 _TOO_LARGE = 413
 REGISTRY_AUTH = "X-Registry-Auth"
@@ -54,6 +54,8 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         require_releases(options, "the release policy safe")
     if options.ttl:
         require_releases(options, "--ttl")
+    if options.accept_errors and level < LEVEL_0_6:
+        raise OperationFailed("--accept-errors needs version 0.6.0: update pyswarm on all managers")
     return options
 
 
@@ -130,6 +132,7 @@ def settings_of(options: DeployOptions) -> Mapping[str, object]:
         "Revert": options.revert,
         "Timeout": NO_LIMIT if options.timeout == 0 else options.timeout or 0,
         "Message": options.message,
+        **omit_zero(AcceptErrors=options.accept_errors),
         **sender(),
     }
 

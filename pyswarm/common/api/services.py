@@ -268,6 +268,27 @@ class ReleaseBackup(TypedDict):
     Snapshot: NotRequired[str]
 
 
+class WorsePath(TypedDict):
+    """`Failed` of the path's `Requests` had the `Outcome`. The path is empty if the routers have not reported it."""
+
+    Route: str
+    Path: str
+    Outcome: str
+    Failed: int
+    Requests: int
+    FailedBefore: int
+    RequestsBefore: int
+
+
+class Evidence(TypedDict):
+    """What the watch of a release has seen."""
+
+    Requests: int
+    Paths: int
+    WorsePaths: int
+    Worst: list[WorsePath]
+
+
 FirstFailure = TypedDict("FirstFailure", {"Number": int, "RestoreCommands": list[str]})
 
 
@@ -300,6 +321,10 @@ class Release(TypedDict):
     Services: list[ReleasedService]
     Backups: NotRequired[list[ReleaseBackup]]
     FirstFailure: NotRequired[FirstFailure]
+    Evidence: NotRequired[Evidence]
+    WatchProlonged: NotRequired[bool]
+    WatchTime: NotRequired[int]
+    """The planned length of the watch, while all services have the new version."""
     """The first release with backups since the last success, if that is an earlier one."""
     RestoreCommands: NotRequired[list[str]]
     Restorable: NotRequired[bool]

@@ -25,7 +25,7 @@ _AT_ONCE = 32
 """The number of requests to nodes that one call has open."""
 _LONGEST_NAMES = 60
 """In bytes."""
-_WITH_OUTPUT = (Code.NOT_READY, Code.FAILING_REQUESTS)
+_WITH_OUTPUT = (Code.NOT_READY, Code.FAILING_REQUESTS, Code.OUTLIER)
 """These findings show the output of their task also while it runs."""
 
 

@@ -13,6 +13,7 @@ from core.model import (
     WantedService,
 )
 from core.model.releases import Origin
+from core.model.requests import Evidence, Regression
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
 from manager.queries.releases import restore_commands, unpacked
@@ -57,6 +58,7 @@ def _read_options(fields: Fields, by: str) -> ReleaseOptions:
         revert=fields.text("Revert") or Revert.NEVER,
         keep_paused=fields.texts("KeepPaused"),
         may_stop_first=fields.texts("MayStopFirst"),
+        accepts_errors=fields.flag("AcceptErrors"),
         timeout=fields.integer("Timeout", low=NO_LIMIT),
         message=fields.text("Message"),
         commit=fields.text("Commit"),
@@ -118,6 +120,8 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
             RevertCause=_show_cause(release.revert_cause) if release.revert_cause else None,
             Backups=[_show_backup(backup) for backup in release.backups],
             RestoreCommands=restore_commands(release),
+            WatchProlonged=release.watch is not None and release.watch.is_prolonged,
+            Evidence=_show_evidence(release.watch.evidence) if release.watch and release.watch.evidence else None,
         ),
         "Services": services,
     }
@@ -173,4 +177,25 @@ def _show_cause(cause: ReleaseCause) -> api.ReleaseCause:
         "Code": cause.code,
         "Message": cause.message,
         **omit_zero(Service=cause.service, TaskID=cause.task_id, Release=cause.release),
+    }
+
+
+def _show_evidence(evidence: Evidence) -> api.Evidence:
+    return {
+        "Requests": evidence.requests,
+        "Paths": evidence.paths,
+        "WorsePaths": evidence.worse_paths,
+        "Worst": [_show_regression(item) for item in evidence.worst],
+    }
+
+
+def _show_regression(item: Regression) -> api.WorsePath:
+    return {
+        "Route": item.route_key,
+        "Path": item.path,
+        "Outcome": item.outcome.name.lower(),
+        "Failed": item.failed,
+        "Requests": item.requests,
+        "FailedBefore": item.failed_before,
+        "RequestsBefore": item.requests_before,
     }

@@ -7,6 +7,7 @@ from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.plans import plans_of, reason_for, waits_of
 from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
+from pyswarm.client.texts.watch import evidence_text
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, link, table
@@ -75,5 +76,6 @@ _COLUMNS: list[Column[api.Release]] = [
     Column("Message", message_of, is_long=True),
     Column("Changed", lambda item: ", ".join(s["Name"] for s in changed_services(item)), is_minor=True, is_long=True),
     Column("Backups", backups_of, is_minor=True),
+    Column("Watch", evidence_text, is_minor=True, is_long=True),
     Column("Cause", lambda item: cause_of(item["Cause"]) if "Cause" in item else ""),
 ]

@@ -24,8 +24,8 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
+from core.model.requests import RequestOutcome
 from core.model.routes import Route
-from core.model.traffic import RouteCounts
 from core.settings import ready, updates
 from core.settings.releases import Revert
 from core.settings.routes import route_labels
@@ -33,7 +33,6 @@ from manager.control.networks import create_network
 from manager.queries.releases import services_of
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
-from manager.routing.traffic import ServiceTraffic
 from manager.state.store import Commit, Transaction
 from manager.trials.canary_checks import promote_service
 from tests.support.cluster_sim import images
@@ -48,7 +47,7 @@ from tests.support.memory.releases import migration, request_for, server, submit
 _FRONTS = ("web", "site", "shop")
 _BACKENDS = ("api", "backend")
 _PORT = 8000
-_REQUESTS = 20
+_REQUESTS = 4
 """The requests to the route in a second."""
 _BAD = (images.CRASHING, images.AILING, images.SICK, images.MISSING, ERRORS, ERRORS)
 
@@ -142,9 +141,8 @@ class SwitchSimulation(ReleaseSimulation):
             backend = self._view.service(task.service_id).spec.depends_on[-1].service
             backends = served.get(backend, ())
             fails = any(other.spec.container.image == ERRORS for other in (task, *backends))
-            counts = RouteCounts(_REQUESTS, server_errors=_REQUESTS if fails else 0)
-            traffic = self._cluster.traffic
-            traffic[task.service_id] = ServiceTraffic(traffic[task.service_id].stable + counts)
+            outcome = RequestOutcome.SERVER_ERROR if fails else RequestOutcome.SUCCESS
+            self._cluster.report_requests(task.service_id, [outcome] * _REQUESTS)
         self.world.after(SECOND, self._serve)
 
     # Rules

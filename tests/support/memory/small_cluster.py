@@ -9,6 +9,7 @@ from dataclasses import replace
 from enum import Enum
 from itertools import count
 from typing import Any, TypeVar
+from zlib import crc32
 
 from core.clock import SECOND
 from core.model import (
@@ -28,7 +29,8 @@ from core.model import (
     TaskStatus,
     UpdateOrder,
 )
-from core.model.traffic import NO_REPORTS
+from core.model.requests import RequestOutcome, SampledRequest
+from core.model.traffic import NO_REPORTS, RouteCounts
 from manager.control import services
 from manager.control.releases.controller import ReleaseSupervisor
 from manager.controllers import new_controllers
@@ -37,11 +39,13 @@ from manager.dispatcher.reports import record_statuses
 from manager.routing.traffic import ServiceTraffic
 from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Change, Commit, Event, Store, Transaction, encode_entry
+from manager.verdict.route_logs import RouteLogs
 from manager.workloads.autoscaler.readings import Readings
 from tests.support.memory.stage import make_node
 
 T = TypeVar("T")
 MAX_ENTRY = 1 << 20
+_REQUEST_IDS = count()
 
 
 class Writer(Enum):
@@ -70,14 +74,33 @@ class SmallCluster:
         """Start a new term with new controllers."""
         self.traffic: dict[str, ServiceTraffic] = defaultdict(ServiceTraffic)
         """The sums of each service's requests, which the routers have reported to this leader."""
+        self._route_logs = RouteLogs(self.store)
         self.led_since = self.now
         self.readings = Readings()
         self.routing = NO_REPORTS
-        controllers = new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__, self.readings)
-        releases = ReleaseSupervisor(self.new_id, lambda ids: self.routing, self.traffic.__getitem__)
+        controllers = new_controllers(self.new_id, self.suspects.__contains__, self._traffic_of, self.readings)
+        releases = ReleaseSupervisor(self.new_id, lambda ids: self.routing, self._traffic_of)
         self._runner = ControllerRunner([releases, *controllers])
         self._events: list[Event] = []
         self._wake_up: int | None = self.now
+
+    def _traffic_of(self, service_id: str) -> ServiceTraffic:
+        if service := self.store.service(service_id):
+            self.traffic[service_id] = self.traffic[service_id]._replace(logs=self._route_logs.of_service(service))
+        return self.traffic[service_id]
+
+    def report_requests(
+        self, service_id: str, outcomes: Sequence[RequestOutcome], path: str = "GET /", is_canary: bool = False
+    ) -> None:
+        """Let the routers report requests to each route of a service, in their sums and in their sample."""
+        traffic = self._traffic_of(service_id)
+        answered = len(outcomes) - outcomes.count(RequestOutcome.NO_RESPONSE)
+        counts = RouteCounts(answered, server_errors=outcomes.count(RequestOutcome.SERVER_ERROR))
+        side = "canary" if is_canary else "stable"
+        self.traffic[service_id] = traffic._replace(**{side: getattr(traffic, side) + counts})
+        request = SampledRequest(started_at=self.now, path=path, url=crc32(path.encode()), is_canary=is_canary)
+        for log in traffic.logs.values():
+            log.add([replace(request, id=next(_REQUEST_IDS), outcome=outcome) for outcome in outcomes], self.now)
 
     def change_leader(self) -> None:
         self.store, self.follower = self.follower, self.store

@@ -17,12 +17,14 @@ from aiohttp import web
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
+from core.model.requests import SampledRequest
 from core.model.router_messages import (
     RouteCertificate,
     RoutedService,
     RouterAck,
     RouterSettings,
     RouterState,
+    RouterTraffic,
     RouteServer,
     RouteTraffic,
 )
@@ -58,6 +60,7 @@ class Backend:
     name: str
     port: int
     status: int = 200
+    hangs: bool = False
     holding: asyncio.Event = field(default_factory=asyncio.Event)
     release: asyncio.Event = field(default_factory=asyncio.Event)
     connections: set[object] = field(default_factory=set)
@@ -77,7 +80,9 @@ class Backend:
             await self.release.wait()
             await stream.write(b"data: last\n\n")
             return stream
-        if request.path == "/hold":
+        if location := request.headers.get("X-Redirect"):
+            return web.Response(status=302, headers={"Location": location})
+        if request.path == "/hold" or self.hangs:
             self.holding.set()
             await self.release.wait()
         headers = {name.lower(): ", ".join(request.headers.getall(name)) for name in request.headers}
@@ -151,13 +156,23 @@ class RouterNode:
         self.state = RouterState(settings=SETTINGS)
         self.acks: list[RouterAck] = []
         self.traffic: list[RouteTraffic] = []
+        self.sampled: dict[int, SampledRequest] = {}
+        self.outliers: tuple[str, ...] = ()
         self._start_daemon()
 
     def _start_daemon(self) -> None:
         self.proxy = Proxy(self._root)
-        self._running = asyncio.create_task(
-            self.proxy.run(self.acks.append, lambda traffic: self.traffic.extend(traffic.routes))
-        )
+        self._running = asyncio.create_task(self.proxy.run(self.acks.append, self._take))
+
+    def _take(self, traffic: RouterTraffic) -> None:
+        self.traffic += traffic.routes
+        self.sampled |= {request.id: request for sample in traffic.samples for request in sample.requests}
+        self.outliers = traffic.outliers
+
+    async def sample(self) -> list[SampledRequest]:
+        """Return all sampled requests in their order, including those of this moment."""
+        await self.proxy.apply(self.state)
+        return sorted(self.sampled.values(), key=lambda request: request.started_at)
 
     async def stop_daemon(self) -> None:
         self._running.cancel()

@@ -13,6 +13,7 @@ from core.units import format_size
 from manager.control.for_teams import own_findings
 from manager.control.releases.progress import Judge
 from manager.control.releases.service_progress import Verdict
+from manager.control.releases.watch import running_watch_time
 from manager.diagnosis import Code, Finding, Severity, in_order, of_task
 from manager.diagnosis.releases import sources_of_errors
 from manager.queries.releases import (
@@ -59,6 +60,7 @@ async def deploy(request: web.Request) -> web.Response:
     With `Restart` instead of specs, it [restarts](releases.md#restarts) the services named in `Restarted`, or all.
     Under the policy `safe`, each changed or restarted service has a [`Plan`](stacks.md#the-plan-of-a-release).
     `MayStopFirst` names the services that may stop first if the nodes have no room for one more task.
+    With `AcceptErrors`, failed requests do not fail the release.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
     """
     return await _submit(request, read_deployment)
@@ -92,6 +94,7 @@ async def list_releases(request: web.Request) -> web.Response:
 async def inspect(request: web.Request) -> web.Response:
     """Return a release with the `Progress` and the `Findings` of its services. `specs` adds their specs.
 
+    During the watch, `WatchTime` has its planned length. Then [`Evidence`](watch.md#the-evidence) says what it saw.
     While a service has old and new tasks for a switch, `Switched` says whether the new ones have the clients.
     `SecondWatch` is set while the watch is repeated for connection pools.
     """
@@ -114,7 +117,10 @@ async def inspect(request: web.Request) -> web.Response:
     if WHOLE_VIEW in request:
         found = {name: own_findings(request[CALLER].rights, items) for name, items in found.items()}
     parts = await asyncio.gather(*(_progress(request, verdicts[name], found[name]) for name in verdicts))
-    return json_response(_shown(view, release, dict(zip(verdicts, parts, strict=True)), flag(request, "specs")))
+    shown = _shown(view, release, dict(zip(verdicts, parts, strict=True)), flag(request, "specs"))
+    if watch_time := running_watch_time(release, verdicts):
+        shown["WatchTime"] = watch_time
+    return json_response(shown)
 
 
 async def _submit(request: web.Request, read: Callable[[Fields, str, str], ReleaseRequest]) -> web.Response:

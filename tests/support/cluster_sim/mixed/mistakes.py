@@ -10,6 +10,7 @@ _MISTAKES: dict[str, Table] = {
     "an image that crashes": {"image": f"{Image.CRASHING}:1"},
     "an image that never gets ready": {"image": f"{Image.NEVER_READY}:1"},
     "an image that gives errors": {"image": f"{Image.ERRORS}:1"},
+    "an image that hangs": {"image": f"{Image.HANGING}:1"},
     "a mistyped constraint": {"deploy": {"placement": {"constraints": ["node.labels.dsik==ssd"]}}},
     "too large a reservation": {"deploy": {"resources": {"reservations": {"cpus": "100"}}}},
     "too few replicas per node": {"deploy": {"replicas": 5, "placement": {"max_replicas_per_node": 1}}},

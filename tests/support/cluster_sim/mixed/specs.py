@@ -29,6 +29,8 @@ class Image(StrEnum):
     MISSING = "missing"
     CRASHING = "crashing"
     NEVER_READY = "never-ready"
+    HANGING = "hanging"
+    """Gets ready, and then responds to no visitor."""
     ERRORS = "errors"
     """Gets ready, but responds to visitors with the status 500."""
 

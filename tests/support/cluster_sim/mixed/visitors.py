@@ -1,16 +1,18 @@
-"""The requests to the route, and the load that they cause."""
+"""The requests to the route, and the load that they cause. No release passes that has made them all fail or hang."""
 
 from core.clock import SECOND
-from core.model.traffic import RouteCounts
-from manager.routing.traffic import ServiceTraffic
+from core.model.requests import RequestOutcome
+from manager.queries.releases import is_past_watch
 from manager.workloads.autoscaler.readings import PERIOD, TaskLoad
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.specs import API, WEB, Image, image_of
 from tests.support.cluster_sim.mixed.world import MixedWorld
 from tests.support.memory.usage_reports import report_usage
 
-_REQUESTS = 20
+_REQUESTS = 4
 """In a second."""
+_NOTICED_AFTER = 15
+_FAILURES = {Image.ERRORS: RequestOutcome.SERVER_ERROR, Image.HANGING: RequestOutcome.NO_RESPONSE}
 
 
 class Visitors:
@@ -18,6 +20,9 @@ class Visitors:
         self._world = world
         self._addresses = addresses
         self._cpus = 1.0
+        self._failures = 0
+        """For how many seconds all requests have failed."""
+        self._was_broken = False
         self._report_requests()
         self._report_load()
 
@@ -26,10 +31,18 @@ class Visitors:
         fronts = self._addresses.tasks_of(WEB)
         if not fronts:
             return
-        fails = any(image_of(task.spec) == Image.ERRORS for task in (*fronts, *self._addresses.tasks_of(API)))
-        counts = RouteCounts(_REQUESTS, server_errors=_REQUESTS if fails else 0)
-        traffic = self._world.cluster.traffic
-        traffic[fronts[0].service_id] = ServiceTraffic(traffic[fronts[0].service_id].stable + counts)
+        images = {image_of(task.spec) for task in (*fronts, *self._addresses.tasks_of(API))}
+        outcome = next((_FAILURES[image] for image in _FAILURES if image in images), RequestOutcome.SUCCESS)
+        self._world.cluster.report_requests(fronts[0].service_id, [outcome] * _REQUESTS)
+        self._failures = 0 if outcome is RequestOutcome.SUCCESS else self._failures + 1
+        if self._failures and not self._was_broken:
+            self._check_release(outcome)
+
+    def _check_release(self, outcome: RequestOutcome) -> None:
+        release = self._world.newest_release()
+        if is_past_watch(release) and release.previous and self._failures >= _NOTICED_AFTER:
+            self._world.story.fail("a release has passed, but no request succeeds", outcome.name)
+        self._was_broken = is_past_watch(release) or not self._world.has_active_release()
 
     def _report_load(self) -> None:
         world = self._world

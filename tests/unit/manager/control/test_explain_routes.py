@@ -6,6 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
+from core.model.requests import Regression
 from core.model.router_messages import RouteError
 from core.model.traffic import NO_REPORTS, RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import route_labels
@@ -273,3 +274,12 @@ async def test_routes_have_no_effect_before_all_managers_are_updated(world: Rout
         "the routes of web have no effect, because a manager runs an earlier version",
         False,
     )
+
+
+async def test_hanging_route_and_outlier_are_named(world: RouteWorld) -> None:
+    task = next(iter(world.store.tasks_of_service("web")))
+    status = RouteStatus("web", SHOP.key, outliers=(task.id,), outage=Regression(failed=30, requests=31))
+    check = RouteCheck(world.store, RoutingStatus((status,)), world.clock.now() + 20 * SECOND)
+    problems = {item.code: item for item in check.of_service(world.store.service("web")) if item.is_problem}
+    assert problems[Code.OUTLIER].task == task
+    assert problems[Code.FAILING_REQUESTS].message == "30 of 31 recent requests to https://shop.test/ got no response"

@@ -224,7 +224,7 @@ def test_errors_during_a_silence_prolong_the_watch_and_revert_nothing():
     (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
     site.stall(other)
     for _ in range(15):
-        site.request("web", 20, errors=20)
+        site.request("web", 20, errors=16)
     site.resume(other)
     for _ in range(5):
         site.request("web", 20)
@@ -232,6 +232,20 @@ def test_errors_during_a_silence_prolong_the_watch_and_revert_nothing():
     for _ in range(40):
         site.request("web", 20)
     assert release_of(site, 2).state == State.SUCCEEDED
+
+
+@pytest.mark.parametrize(("has_database", "state"), [(False, State.REVERTED), (True, State.SUCCEEDED)])
+def test_silent_node_excuses_errors_everywhere_only_if_no_other_can_do_its_work(has_database: bool, state: State):
+    database = app("db", "db:1")
+    site = deployed(web(replicas=2), database)
+    site.send(web("web:2", replicas=2), database)
+    site.run(5)
+    (node,) = (node for node in site.store.nodes() if (node.id == site.only("db").node_id) == has_database)
+    site.stall(node.id)
+    for _ in range(15):
+        site.request("web", 20, errors=20)
+    site.resume(node.id)
+    assert site.finish(2).state == state
 
 
 def test_bad_release_does_not_pass_because_of_a_silence():

@@ -6,6 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus
+from core.model.requests import RequestOutcome, RouteSample, SampledRequest
 from core.model.router_messages import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus
 from core.settings.routes import ROUTER_RUNTIME
@@ -50,7 +51,9 @@ async def test_reports_of_all_routers_are_summed_and_latency_is_weighted(world: 
     world.report("a", requests=9, server_errors=1, latency=10 * SECOND)
     world.report("b", requests=1, client_errors=1, latency=100 * SECOND)
     world.report("b", is_canary=True, requests=2, failed_connections=3, aborts=4)
-    assert world.table.totals("web") == ServiceTraffic(RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0, 4))
+    assert world.table.totals("web")._replace(logs={}) == ServiceTraffic(
+        RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0, 4)
+    )
     assert world.status().recent == RouteCounts(12, 1, 1, 3, 190, 4)
 
 
@@ -58,7 +61,7 @@ async def test_only_nodes_with_a_router_can_report(world: World) -> None:
     await world.end("rb")
     for node in ("b", "c", "unknown"):
         world.report(node, requests=5)
-    assert world.table.totals("web") == ServiceTraffic()
+    assert world.table.totals("web")._replace(logs={}) == ServiceTraffic()
 
 
 async def test_unknown_routes_and_negative_numbers_change_nothing(world: World) -> None:
@@ -98,3 +101,29 @@ async def test_a_refusal_lasts_until_it_is_out_of_date(world: World, change: str
     else:
         await world.end("ra" if change == "router ends" else "t1")
     assert world.status(600).refusing == ()
+
+
+def logged(world: World) -> list[SampledRequest]:
+    return world.table.totals("web").logs["shop.test/"].since(0)
+
+
+async def test_sample_gets_the_times_of_the_leader_and_later_its_responses(world: World) -> None:
+    request = SampledRequest(1, 500 * SECOND, "GET /")
+    answered = replace(request, outcome=RequestOutcome.SUCCESS)
+    for second, item in ((2, request), (9, answered)):
+        samples = (RouteSample("web", "shop.test/", (item,)),)
+        world.table.add("a", RouterTraffic(samples=samples, sent_at=(500 + second) * SECOND), (10 + second) * SECOND)
+    assert logged(world) == [replace(answered, started_at=10 * SECOND)]
+
+
+@pytest.mark.parametrize(("sent_at", "successes", "errors"), [(0, 40, 10), (SECOND, 0, 5)])
+async def test_sums_stand_in_for_what_no_sample_shows(world: World, sent_at, successes, errors) -> None:
+    report = RouteTraffic("web", "shop.test/", requests=1000, server_errors=200, broken_off=100)
+    world.table.add("a", RouterTraffic((report,), sent_at=sent_at), SECOND)
+    outcomes = sorted(request.outcome for request in logged(world))
+    assert outcomes == [RequestOutcome.SUCCESS] * successes + [RequestOutcome.SERVER_ERROR] * errors
+
+
+async def test_outlier_is_named_while_a_router_repeats_it(world: World) -> None:
+    world.table.add("a", RouterTraffic(outliers=("t1", "unknown")), 0)
+    assert (world.status(5).outliers, world.status(15).outliers) == (("t1",), ())

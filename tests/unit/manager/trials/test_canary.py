@@ -25,6 +25,7 @@ from core.model import (
     UpdateState,
     VolumeOptions,
 )
+from core.model.requests import RequestOutcome
 from core.model.routes import Route
 from core.model.traffic import RouteCounts
 from core.settings.canary import PREFIX, Canary
@@ -73,7 +74,7 @@ class Shop:
     def serve(self, requests: int = 100, errors: int = 0, old_errors: int = 0, seconds: float = 61) -> None:
         """Run the agents, report requests to the new tasks and 900 to the old ones, and wait."""
         self.cluster.run_agents()
-        stable, canary, _ = self.cluster.traffic[self.id]
+        stable, canary, *_ = self.cluster.traffic[self.id]
         self.cluster.traffic[self.id] = ServiceTraffic(
             stable + RouteCounts(900, server_errors=old_errors), canary + RouteCounts(requests, server_errors=errors)
         )
@@ -451,3 +452,17 @@ def test_volumes_that_are_read_only_or_shared_are_allowed() -> None:
     shop.update(_with_volume(**{SHARING: "all"}))
     with pytest.raises(InvalidArgument, match="both write"):
         shop.update(_with_volume())
+
+
+@pytest.mark.parametrize(
+    ("old", "is_rolled_back"), [(RequestOutcome.SUCCESS, True), (RequestOutcome.CLIENT_ERROR, False)]
+)
+def test_canary_that_gives_404_where_the_old_tasks_work_is_rolled_back(old, is_rolled_back) -> None:
+    shop = Shop(web("new"))
+    shop.cluster.run_agents()
+    for _ in range(10):
+        shop.cluster.report_requests(shop.id, [old] * 18)
+        shop.cluster.report_requests(shop.id, [RequestOutcome.CLIENT_ERROR] * 2, is_canary=True)
+        shop.cluster.wait(1)
+    status = shop.cluster.service(shop.id).update_status
+    assert ("got a 4xx status" in status.message) == is_rolled_back

@@ -216,3 +216,12 @@ async def test_posts_that_the_client_gives_up_count_once_as_aborts(node: RouterN
     await eventually("the reports", lambda: sum(part.aborts for part in node.traffic) >= 3)
     assert await node.totals("web") == {}
     assert sum(part.aborts for part in node.traffic) == 3
+
+
+@VERSIONS
+@pytest.mark.parametrize("end", ["/close", "/reset", "/half"])
+async def test_dropped_post_is_an_error_of_the_sample_or_has_broken_off(node, haproxy, shop, version, end):
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
+    await statuses(haproxy, ["/", end], version, "-XPOST")
+    errors = [request for request in await node.sample() if request.outcome.name == "SERVER_ERROR"]
+    assert len(errors) + sum(part.broken_off for part in node.traffic) == 1

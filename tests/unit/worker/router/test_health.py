@@ -1,6 +1,8 @@
 """The health address, which load balancers ask."""
 
 import asyncio
+import os
+import signal
 import socket
 
 import pytest
@@ -11,6 +13,7 @@ from core.settings.routes import HEALTH_PATH
 from ingress.relay.proxy_protocol import proxy_header
 from tests.support.ports import free_port
 from tests.support.servers.haproxy import HAProxy, RouterNode, certificate, haproxy, node, service
+from worker.router import proxy
 
 __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
@@ -68,3 +71,13 @@ async def test_check_passes_once_the_cluster_has_given_up_the_peers(node: Router
     await wait_for_health(haproxy, 503)
     node.proxy.set_peers(())
     await wait_for_health(haproxy, 200)
+
+
+async def test_only_a_router_that_does_not_respond_counts_as_hung(node, haproxy, monkeypatch):
+    monkeypatch.setattr(proxy, "_PROBE_PERIOD", 0.4)
+    hung = asyncio.create_task(node.proxy.until_hung("router1"))
+    await node.reload()
+    await asyncio.wait([hung], timeout=2)
+    assert not hung.done()
+    os.killpg(haproxy.process.pid, signal.SIGSTOP)
+    await asyncio.wait_for(hung, 60)

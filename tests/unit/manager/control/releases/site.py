@@ -14,14 +14,13 @@ from core.model import (
     TaskState,
 )
 from core.model.routes import Route
-from core.model.traffic import RouteCounts
 from core.settings import ready, updates
 from core.settings.routes import route_labels
 from manager.control.networks import create_network
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
 from manager.routing.router_state import RouterTable
-from manager.routing.traffic import ServiceTraffic
+from manager.verdict.request_log import from_sums
 from tests.support.memory.releases import server
 from tests.support.memory.router_cluster import RouterCluster
 from tests.unit.manager.control.releases.shop import Shop
@@ -109,7 +108,5 @@ class Site(Shop, RouterCluster):
 
     def request(self, name: str, requests: int, errors: int = 0) -> None:
         """Let the routers report requests to a service, and advance the clock by one second."""
-        service_id = self.named(name).id
-        counts = self.traffic[service_id].stable + RouteCounts(requests, server_errors=errors)
-        self.traffic[service_id] = ServiceTraffic(counts)
+        self.report_requests(self.named(name).id, [item.outcome for item in from_sums(requests, errors, self.now)])
         self.run(1)

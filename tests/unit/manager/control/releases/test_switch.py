@@ -1,7 +1,6 @@
 """A release under the policy `safe` keeps the old version until the new one has proved itself."""
 
 from dataclasses import replace
-from random import Random
 
 import pytest
 
@@ -18,11 +17,9 @@ from core.model import (
     UpdateConfig,
     UpdateState,
 )
-from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings import ready, updates
 from core.settings.releases import ACTIVE, Cause, Revert, State
 from core.settings.sidecars import SIDECAR_OF
-from manager.control.releases.error_watch import excess_of_errors
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import Code, of_service
 from manager.queries.clients import drain_timeout_of
@@ -371,13 +368,13 @@ def serve(site: Site, number: int, name: str, errors: int) -> int:
 
 
 def test_version_that_gives_only_errors_is_reverted_within_30_requests(site: Site):
-    site.request("web", 200)
+    site.request("web", 50)
     site.send(web("web:2"))
     site.run(1)
     assert serve(site, 2, "web", errors=4) <= 30
     release = site.finish(2)
     assert (release.state, release.cause.code) == (State.REVERTED, Cause.ERRORS)
-    assert "and 0 of 200 before" in release.cause.message
+    assert "and 0 of 50 before" in release.cause.message
     assert versions_seen(site) == [OLD, NEW, OLD]
 
 
@@ -396,35 +393,34 @@ def test_repair_is_not_reverted_for_requests_that_have_hung_since_the_outage(sit
 def test_errors_of_an_unchanged_proxy_revert_its_backend():
     site = Site()
     site.deploy(web("proxy", needs="back"), app("back", "back:1"))
-    site.request("web", 200)
+    site.request("web", 50)
     site.send(web("proxy", needs="back"), app("back", "back:2"))
     serve(site, 2, "web", errors=2)
     assert (site.finish(2).state, site.of_name("back")) == (State.REVERTED, ["back:1"])
 
 
 def test_errors_from_before_or_during_a_migration_revert_nothing(site: Site):
-    site.request("web", 200)
+    site.request("web", 50)
     site.send(migration("m:30"), web("web:2", after="migrate"))
     while site.of_route() == OLD:
         site.request("web", 4, errors=4)
     serve(site, 2, "web", errors=0)
     assert site.finish(2).state == State.SUCCEEDED
-    recent, latest = RouteCounts(240, server_errors=40), RouteCounts(40, server_errors=40)
-    site.routing = RoutingStatus((RouteStatus(site.named("web").id, "shop.test/", recent, latest=latest),))
+    site.request("web", 40, errors=40)
     site.send(web("web:3"), prune=True)
     serve(site, 3, "web", errors=4)
     assert site.finish(3).state == State.SUCCEEDED
 
 
 def test_new_leader_watches_the_errors_again_with_the_stored_counts(site: Site):
-    site.request("web", 200)
+    site.request("web", 50)
     site.send(web("web:2"))
     site.run(19)
     site.change_leader()
     site.run(10)
     assert release_of(site, 2).state in ACTIVE
     serve(site, 2, "web", errors=4)
-    assert "and 0 of 200 before" in site.finish(2).cause.message
+    assert "and 0 of 50 before" in site.finish(2).cause.message
 
 
 @pytest.mark.parametrize("visits", [0, 1, 2, 3])
@@ -433,22 +429,6 @@ def test_release_that_fails_most_requests_is_reverted_however_few_came_before(si
     site.send(web("web:2"))
     serve(site, 2, "web", errors=3)
     assert site.finish(2).state == State.REVERTED
-
-
-@pytest.mark.parametrize("rate", [1, 5, 20, 200])
-def test_100_good_releases_of_a_site_with_2_percent_errors_are_not_reverted(site: Site, rate: int):
-    rng = Random(rate)
-
-    def second() -> RouteCounts:
-        return RouteCounts(rate, server_errors=sum(rng.random() < 0.02 for _ in range(rate)))
-
-    for _ in range(100):
-        before = sum((second() for _ in range(60)), RouteCounts())
-        watch = replace(release_of(site, 1).watch, requests_before=before.requests, errors_before=before.server_errors)
-        counts = RouteCounts()
-        for _ in range(20):
-            counts += second()
-            assert excess_of_errors(counts, watch) == ""
 
 
 def test_errors_in_a_fifth_of_the_requests_revert_a_release(site: Site):

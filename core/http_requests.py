@@ -1,0 +1,54 @@
+"""Reduces a request and its response to what the leader needs for a verdict. No query, id or token remains."""
+
+import re
+from contextlib import suppress
+from functools import lru_cache
+from http import HTTPStatus
+from urllib.parse import urljoin
+from zlib import crc32
+
+from core.model.requests import LONGEST_PATH, RequestOutcome
+
+_DEEPEST = 5
+_WORD = re.compile(r"v[0-9]{1,2}|(?:[._~-]*[A-Z]?[a-z]{2,20}(?![a-z])|\.v[0-9]{1,2}){0,6}|[A-Za-z]{1,4}")
+"""Matches names such as `sign-in`, `index.html` and `shop.v1.OrderService`."""
+_DENIALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS)
+_GRPC_SERVER_ERRORS = (2, 4, 13, 14, 15)
+"""UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE and DATA_LOSS."""
+_GRPC_DENIALS = (7, 8, 16)
+"""PERMISSION_DENIED, RESOURCE_EXHAUSTED and UNAUTHENTICATED."""
+
+
+@lru_cache(maxsize=1024)
+def path_pattern(method: str, path: str) -> str:
+    """Return a text such as `GET /orders/*/items`, with `*` for each segment that may be an id or a token."""
+    segments = path.split("/", _DEEPEST)
+    pattern = "/".join(segment if _WORD.fullmatch(segment) else "*" for segment in segments)
+    return f"{method if method.isalpha() else '*'} {pattern}"[:LONGEST_PATH]
+
+
+def outcome_of(status: int, grpc_status: int = 0) -> RequestOutcome:
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR or grpc_status in _GRPC_SERVER_ERRORS:
+        return RequestOutcome.SERVER_ERROR
+    if status in _DENIALS or grpc_status in _GRPC_DENIALS:
+        return RequestOutcome.DENIED
+    if status >= HTTPStatus.BAD_REQUEST or grpc_status:
+        return RequestOutcome.CLIENT_ERROR
+    if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.NOT_MODIFIED:
+        return RequestOutcome.REDIRECT
+    return RequestOutcome.SUCCESS
+
+
+def redirect_of(method: str, url: str, location: str) -> tuple[int, int]:
+    """Return `SampledRequest.source` and `target`. A form may redirect to its own page, so only a GET has them."""
+    with suppress(ValueError):  # an invalid host name
+        if method == "GET" and location:
+            return _checksum(url, url), _checksum(url, location)
+    return 0, 0
+
+
+def _checksum(base: str, location: str) -> int:
+    """Leave out the text of the query, because it grows in a loop such as that of `/login?next=/login`."""
+    path, question_mark, _ = location.partition("?")
+    absolute = urljoin(base.partition("?")[0], path)
+    return crc32(f"{absolute}{question_mark}".encode())

@@ -1,0 +1,80 @@
+"""Judges one route over the time of a release's watch. Times are nanoseconds."""
+
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.model.requests import Evidence, Regression, RequestOutcome
+from manager.verdict.baseline import Baseline
+from manager.verdict.evidence import evidence_of
+from manager.verdict.failures import count_failed, results_of
+from manager.verdict.judge import Judgement, judge
+from manager.verdict.request_log import RequestLog
+
+RECOVERY = 10 * SECOND
+"""The time in which programs may still fail after an outage, until they have reconnected."""
+LONGEST_EXTENSION = 120 * SECOND
+"""How much longer a watch may wait for requests that settle a doubt."""
+_FAILING_SHARE = 0.1
+"""With a larger share of errors before the release, it may be a repair."""
+_EVERYWHERE = 0.9
+
+
+class Excuses(NamedTuple):
+    """Until when something other than the new version may have made requests fail."""
+
+    some_until: int = 0
+    all_until: int = 0
+
+
+class RouteWatch:
+    def __init__(self, log: RequestLog, baseline: Baseline, duration: int, follows_outage: bool, now: int) -> None:
+        self._log = log
+        self._baseline = baseline
+        self._duration = duration
+        is_repair = baseline.route.share(RequestOutcome.SERVER_ERROR) > _FAILING_SHARE
+        self._begins_at = now + (min(RECOVERY, duration // 2) if follows_outage or is_repair else 0)
+        self._decides_from = now + duration if is_repair else now
+        self._excuses = Excuses()
+        self._is_doubtful = False
+        self._repeats_until = 0
+        """The end of a further watch, because failures were excused."""
+
+    def observe(self, excuses: Excuses, now: int) -> Regression | None:
+        """Return the failures that prove the new version to be broken, if there are any."""
+        excuses = self._excuses = Excuses(*map(max, self._excuses, excuses))
+        excused_until = max(excuses)
+        judgement = self._judge_since(excused_until, now)
+        if excused_until > self._begins_at and not judgement.broken:
+            disturbed = self._judge_since(excuses.all_until, now)
+            if _fails_everywhere(disturbed):
+                judgement = disturbed
+            elif self._judge_since(0, now).is_doubtful:
+                self._repeats_until = excused_until + self._duration
+        self._is_doubtful = judgement.is_doubtful
+        return judgement.broken if now >= self._decides_from else None
+
+    def has_passed(self, planned_end: int, now: int) -> bool:
+        """Return whether the watch is over. Call `observe` first."""
+        end = max(planned_end, self._repeats_until)
+        return now >= end + (LONGEST_EXTENSION if self._is_doubtful else 0)
+
+    def evidence(self, route_key: str, now: int) -> Evidence:
+        return evidence_of(route_key, self._log.since(self._begins_at), self._baseline, now)
+
+    def totals(self, outcome: RequestOutcome, now: int) -> Regression:
+        """Return how many of all requests have the outcome."""
+        requests = self._log.since(self._begins_at)
+        failed = count_failed(results_of(requests, outcome, now))
+        before = self._baseline.route
+        return Regression("", "", outcome, failed, len(requests), before.count(outcome), len(before))
+
+    def _judge_since(self, time: int, now: int) -> Judgement:
+        return judge(self._log.since(max(time, self._begins_at)), self._baseline, now)
+
+
+def _fails_everywhere(judgement: Judgement) -> bool:
+    """Return whether one of several replicas cannot explain the failures. It can make all of its clients hang."""
+    broken = judgement.broken
+    if broken is None or broken.path or broken.outcome is RequestOutcome.NO_RESPONSE:
+        return False
+    return broken.failed >= _EVERYWHERE * broken.requests and judgement.lasted >= RECOVERY

@@ -1,0 +1,48 @@
+"""Texts about the watch of a release, and about what it has seen. This module does no I/O."""
+
+from core.model.requests import OUTCOME_TEXTS
+from core.settings.releases import Revert
+from core.units import format_duration
+from core.words import pluralize
+from pyswarm.common import api
+
+_OUTCOMES = {outcome.name.lower(): text for outcome, text in OUTCOME_TEXTS.items()}
+
+
+def live_note(release: api.Release) -> str:
+    undo = "" if release["Revert"] == Revert.NEVER else ", and reverts it if it fails"
+    if release.get("WatchProlonged"):
+        return "some requests have failed or are still open, so the watch waits for more"
+    duration = format_duration(release["WatchTime"])
+    return f"the new version is live. You may leave: the cluster watches it for {duration}{undo}"
+
+
+def evidence_lines(release: api.Release) -> list[str]:
+    """Return a summary, and then the worst paths. Return no line if no route was watched."""
+    evidence = release.get("Evidence")
+    if evidence is None:
+        return []
+    if not evidence["Requests"]:
+        return ["no request has tested this release"]
+    seen = f"{evidence['Requests']} {pluralize(evidence['Requests'], 'request')}"
+    if evidence["Paths"]:
+        seen += f" on {evidence['Paths']} {pluralize(evidence['Paths'], 'path')}"
+    return [f"{seen}, {evidence['WorsePaths'] or 'none'} worse", *map(_line_of, evidence["Worst"])]
+
+
+def evidence_text(release: api.Release) -> str:
+    return "; ".join(evidence_lines(release))
+
+
+def evidence_block(release: api.Release) -> str:
+    """Return the evidence with a heading, and with one path on each further line."""
+    return f"Watch of release {release['Number']}: " + "\n    ".join(evidence_lines(release))
+
+
+def _line_of(item: api.WorsePath) -> str:
+    now = f"{item['Failed']} of {item['Requests']} {_OUTCOMES.get(item['Outcome'], 'failed')}"
+    before = f"{item['FailedBefore']} of {item['RequestsBefore']} before"
+    host = item["Route"].partition("/")[0]
+    return (
+        f"{item['Path'] or 'unknown paths'}: {now}, {before if item['RequestsBefore'] else 'not seen before'} ({host})"
+    )

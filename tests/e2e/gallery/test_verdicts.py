@@ -1,0 +1,193 @@
+"""Releases and replicas that hang or half work, with this system's HAProxy and with version 3."""
+
+import re
+import socket
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from functools import partial
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+
+import pytest
+
+from core.settings.routes import ROUTER_NAME
+from tests.e2e.gallery.programs import GRPC_ROUTE, GRPCIO, TOMCAT, cluster_with, grpc_server, tomcat
+from tests.e2e.routes.newer_haproxy import use_haproxy_3
+from tests.support.lab.cluster import Cluster
+from tests.support.lab.route_load import unverified_tls
+from tests.support.lab.routes import grpc_channel
+from tests.support.lab.shop import HOST, Shop, script
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+
+
+@pytest.fixture(scope="module", params=["haproxy2", "haproxy3"])
+def cluster(request) -> Iterator[Cluster]:
+    with cluster_with(TOMCAT, GRPCIO) as cluster:
+        if request.param == "haproxy3":
+            use_haproxy_3(cluster)
+        yield cluster
+
+
+@pytest.fixture
+def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
+    made = Shop(cluster, tmp_path)
+    yield made
+    made.run("rm", "--detach=false", "shop")
+
+
+def web(version: str, bug: str = "", host: str = HOST, replicas: int = 1) -> dict:
+    return {
+        "image": "grpcio",
+        "command": ["python3", "-c", Path(__file__).with_name("faulty_server.py").read_text()],
+        "environment": {"VERSION": version, "BUG": bug},
+        "stop_grace_period": "1s",
+        "deploy": {"replicas": replicas},
+        "x-routes": [{"host": host, "port": 8000}],
+    }
+
+
+def get(shop: Shop, path: str = "/orders", host: str = HOST) -> bool:
+    with suppress(OSError, HTTPException), closing(HTTPConnection(host)) as connection:
+        connection.sock = socket.create_connection((shop.cluster.host("m1").address, 443), 5)
+        connection.sock = unverified_tls().wrap_socket(connection.sock, server_hostname=host)
+        connection.request("GET", path)
+        return connection.getresponse().status == 200
+    return False
+
+
+@contextmanager
+def visits(request: Callable[[], bool], pause: float = 0.25) -> Iterator[list[bool]]:
+    """Repeat the request, which must work before the block and after it. Return whether each has succeeded."""
+    results: list[bool] = []
+    stopped = threading.Event()
+
+    def repeat() -> None:
+        while not stopped.wait(pause):
+            pool.submit(lambda: results.append(request()))
+
+    wait_for("a first success", request)
+    with ThreadPoolExecutor(50) as pool:
+        pool.submit(repeat)
+        try:
+            wait_for_successes(results, round(min(20, 15 / pause)))
+            yield results
+            wait_for_successes(results, 3)
+        finally:
+            stopped.set()
+            print(f"{results.count(False)} of {len(results)} requests have failed")
+
+
+def wait_for_successes(results: list[bool], number: int) -> None:
+    wanted = len(results) + number
+    wait_for(f"{number} successes in a row", lambda: len(results) >= wanted and all(results[-number:]), timeout=120)
+
+
+def assert_reverted(shop: Shop, services: dict, evidence: str) -> None:
+    output = shop.deploy(services, exit_code=1)
+    assert shop.releases()[0]["State"] == "reverted"
+    assert "--accept-errors" in output
+    assert re.search(evidence, output)
+    assert re.search(evidence, shop.run("releases", "shop"))
+
+
+def wait_for_finding(cluster: Cluster, text: str) -> None:
+    wait_for(text, lambda: text in cluster.pyswarm("m1", "status", check=False), timeout=180)
+
+
+def test_tomcat_without_its_application_is_reverted(shop: Shop):
+    shop.deploy({"web": tomcat("v1")})
+    with visits(partial(get, shop)):
+        assert_reverted(shop, {"web": tomcat("v2", starts=False)}, r"GET /orders: \d+ of \d+ got a 4xx status")
+
+
+def test_tomcat_whose_check_gives_404_gets_no_visitor(shop: Shop):
+    shop.deploy({"web": tomcat("v1", check="/health")})
+    with visits(partial(get, shop)) as results:
+        shop.deploy({"web": tomcat("v2", starts=False, check="/health")}, "--detach")
+        explain = partial(shop.cluster.pyswarm, "m1", "service", "explain", "shop_web", check=False)
+        wait_for("the reason", lambda: "responds with status 404" in explain(), timeout=300)
+        shop.run("cancel", "shop")
+    assert all(results)
+
+
+def test_grpc_server_whose_handler_throws_is_reverted(shop: Shop, tmp_path: Path):
+    shop.deploy({"api": grpc_server("v1") | GRPC_ROUTE})
+    root = tmp_path / "root.pem"
+    root.write_text(shop.cluster.pyswarm("m1", "cert", "root"))
+    with grpc_channel(shop.cluster.host("m1"), HOST, root) as channel:
+        browse = channel.unary_unary("/shop.Shop/Browse")
+        with visits(lambda: browse.future(b"", timeout=5).exception() is None):
+            broken = {"api": grpc_server("v2", ["Browse"]) | GRPC_ROUTE}
+            assert_reverted(shop, broken, r"POST /shop.Shop/Browse: \d+ of \d+ failed")
+
+
+@pytest.mark.parametrize(("bug", "text"), [("loop", "got an endless redirect"), ("hang", "got no response")])
+def test_version_that_gives_no_error_and_no_page_is_reverted(shop: Shop, bug: str, text: str):
+    shop.deploy({"web": web("v1")})
+    with visits(partial(get, shop)), visits(partial(get, shop, "/"), pause=1):
+        assert_reverted(shop, {"web": web("v2", bug)}, rf"GET /orders: \d+ of \d+ {text}")
+
+
+def test_quiet_route_is_judged_beside_a_busy_one(shop: Shop):
+    blog = {"blog": web("v1", host="blog.test")}
+    shop.deploy({"web": web("v1"), **blog})
+    with visits(partial(get, shop, "/", "blog.test"), pause=0.1), visits(partial(get, shop), pause=5):
+        assert_reverted(shop, {"web": web("v2", "errors"), **blog}, r"GET /orders: \d+ of \d+ failed")
+
+
+def test_route_is_judged_while_a_worker_starts(shop: Shop):
+    def worker(test: str) -> dict:
+        return script("sleep 3600", healthcheck={"test": test, "interval": "2s", "start_period": "1h"})
+
+    shop.deploy({"web": web("v1"), "worker": worker("true")})
+    with visits(partial(get, shop)):
+        assert_reverted(shop, {"web": web("v2", "errors"), "worker": worker("false")}, "GET /orders")
+
+
+def test_crawler_on_a_page_that_was_always_broken_reverts_nothing(shop: Shop):
+    shop.deploy({"web": web("v1")})
+    with visits(partial(get, shop), pause=0.5) as results:
+        shop.write({"web": web("v2")})
+        command = shop.start("deploy", "--resolve-image=never", "shop")
+        assert any("the new version is live" in line for line in command.stdout)
+        for _ in range(12):
+            get(shop, "/legacy")
+            wait_for_successes(results, 1)
+        output = command.stdout.read()
+    assert command.wait() == 0, output
+    assert re.search(r"GET /legacy: \d+ of \d+ failed, not seen before", output)
+    assert "no request has tested this release" in shop.deploy({"web": web("v3")})
+
+
+def test_accepted_release_that_hangs_is_a_finding(shop: Shop):
+    shop.deploy({"web": web("v1")})
+    with visits(partial(get, shop)):
+        assert "got no response" in shop.deploy({"web": web("v2", "hang")}, "--accept-errors")
+        wait_for_finding(shop.cluster, "got no response")
+        shop.run("rollback", "shop")
+
+
+@pytest.mark.parametrize("bug", ["errors", "hang"])
+def test_bad_replica_is_avoided_and_named_but_keeps_running(shop: Shop, bug: str):
+    shop.deploy({"web": web("v1", replicas=3)})
+    before = shop.running()
+    container = shop.cluster.running("shop_web")[0]["Status"]["ContainerStatus"]["ContainerID"]
+    with visits(partial(get, shop), pause=0.1) as results:
+        shop.cluster.host("m1").run("docker", "exec", container, "sh", "-c", f"echo {bug} > /tmp/bug")
+        wait_for_finding(shop.cluster, "so the routes avoid it")
+        wait_for_successes(results, 100)
+    assert shop.running() == before
+
+
+def test_hung_router_is_replaced(shop: Shop):
+    shop.deploy({"web": web("v1")})
+    (router,) = shop.cluster.running(ROUTER_NAME)
+    pid = router["Status"]["ContainerStatus"]["PID"]
+    with visits(partial(get, shop)):
+        shop.cluster.host("m1").run("sh", "-c", f"kill -STOP {pid} $(cat /proc/{pid}/task/{pid}/children)")
+        listing = ("service", "ps", "--no-trunc", ROUTER_NAME)
+        wait_for("the router's end", lambda: "did not respond" in shop.cluster.pyswarm("m1", *listing), timeout=120)

@@ -1,0 +1,127 @@
+"""When a release's routes are judged, against what, and what the release stores about it."""
+
+import pytest
+
+from core.clock import SECOND
+from core.model import UpdateConfig
+from core.model.requests import Evidence, Regression, RequestOutcome
+from core.settings.releases import Cause, State
+from tests.support.memory.releases import release_of, server
+from tests.unit.manager.control.releases.site import Site, app
+
+OK, ERROR, HANG = RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR, RequestOutcome.NO_RESPONSE
+STOP_FIRST = {"update": UpdateConfig(monitor=20 * SECOND), "labels": {"pyswarm.update.switch": "false"}}
+
+
+def web(image: str, **fields):
+    return app("web", image, 3, host="shop.test", **fields)
+
+
+def visited(*others) -> Site:
+    site = Site()
+    site.deploy(web("web:1"), *others)
+    for _ in range(10):
+        visit(site, {"GET /": [OK] * 4, "GET /orders": [OK]})
+    return site
+
+
+def visit(site: Site, paths: dict, name: str = "web") -> None:
+    for path, outcomes in paths.items():
+        site.report_requests(site.named(name).id, outcomes, path)
+    site.run(1)
+
+
+def serve(site: Site, number: int, paths: dict) -> int:
+    """Repeat the requests until the watch has ended. Return the seconds."""
+    began = site.now
+    while (release := release_of(site, number)).state == State.RUNNING and not release.watch.is_over:
+        visit(site, paths)
+    return (site.now - began) // SECOND
+
+
+def test_good_release_stores_what_it_has_seen():
+    site = visited()
+    site.send(web("web:2"))
+    site.run(2)
+    visit(site, {"GET /": [OK] * 4, "GET /orders": [OK]})
+    watch = site.finish(2).watch
+    assert (watch.evidence, watch.is_prolonged) == (Evidence(requests=5, paths=2), False)
+    assert site.deploy(web("web:3")).watch.evidence == Evidence()
+
+
+def test_broken_path_is_named_in_the_evidence_but_not_in_the_cause():
+    site = visited()
+    site.send(web("web:2"))
+    serve(site, 2, {"GET /": [OK] * 40, "GET /orders": [ERROR]})
+    release = site.finish(2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.ERRORS)
+    assert release.watch.evidence.worst == (Regression("shop.test/", "GET /orders", ERROR, 9, 9, 0, 10),)
+    assert "orders" not in release.cause.message
+
+
+def test_watch_waits_for_a_path_that_hangs():
+    site = visited()
+    site.send(web("web:2"))
+    serve(site, 2, {"GET /": [OK] * 4, "GET /orders": [HANG]})
+    release = site.finish(2)
+    assert (release.state, release.watch.is_prolonged) == (State.REVERTED, True)
+    assert "got no response" in release.cause.message
+
+
+def test_doubt_does_not_make_a_release_miss_its_timeout():
+    site = visited()
+    site.send(web("web:2"), timeout=50 * SECOND)
+    site.run(15)
+    visit(site, {"GET /": [ERROR]})
+    release = site.finish(2)
+    assert (release.state, release.watch.is_prolonged, release.watch.evidence.worse_paths) == (State.SUCCEEDED, True, 1)
+
+
+def test_accepted_errors_are_only_reported():
+    site = visited()
+    site.send(web("web:2"), accepts_errors=True)
+    assert serve(site, 2, {"GET /": [ERROR] * 4}) < 25
+    release = site.finish(2)
+    assert (release.state, release.watch.evidence.worse_paths) == (State.SUCCEEDED, 1)
+
+
+def test_small_route_is_judged_beside_a_busy_one():
+    site = visited(app("blog", "blog:1", host="blog.test"))
+    site.send(web("web:2"), app("blog", "blog:2", host="blog.test"))
+    while release_of(site, 2).state == State.RUNNING:
+        site.report_requests(site.named("blog").id, [OK] * 50)
+        visit(site, {"GET /": [ERROR]})
+    assert site.finish(2).state == State.REVERTED
+
+
+def test_errors_of_a_reverted_release_do_not_excuse_the_next():
+    site = visited()
+    for number, errors in ((2, 10), (3, 4)):
+        site.send(web(f"web:{number}"))
+        serve(site, number, {"GET /": [ERROR] * errors + [OK] * (10 - errors)})
+        assert site.finish(number).state == State.REVERTED
+
+
+def test_renamed_service_is_compared_with_its_predecessor():
+    site = visited()
+    site.send(app("front", "web:2", host="shop.test"), prune=True)
+    while release_of(site, 2).state == State.RUNNING:
+        visit(site, dict.fromkeys(("GET /", "GET /orders"), (RequestOutcome.CLIENT_ERROR,)), "front")
+    assert site.finish(2).state == State.REVERTED
+
+
+@pytest.mark.parametrize(("other", "limit"), [(server, 6), (app, 13)])
+def test_route_is_judged_while_an_unrelated_service_starts(other, limit):
+    site = visited(other("other", "other:1"))
+    site.send(web("web:2"), other("other", "slow:500"))
+    assert serve(site, 2, {"GET /": [ERROR] * 10}) <= limit
+    assert release_of(site, 2).cause.code == Cause.ERRORS
+
+
+@pytest.mark.parametrize(("fields", "errors"), [(STOP_FIRST, 10), ({}, 6)])
+def test_server_without_depends_on_excuses_what_its_update_may_cause(fields, errors):
+    site = visited(app("db", "db:1", **fields))
+    site.send(web("web:2"), app("db", "slow:500", **fields))
+    for _ in range(40):
+        visit(site, {"GET /": [ERROR] * errors + [OK] * (10 - errors)})
+    assert release_of(site, 2).state == State.RUNNING

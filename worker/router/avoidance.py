@@ -1,0 +1,43 @@
+"""Turns the outliers of all routes of one HAProxy worker into weights."""
+
+from collections.abc import Collection, Iterator, Mapping
+
+from worker.router import config
+from worker.router.counters import Row
+from worker.router.layout import Layout, task_of
+from worker.router.outliers import Outliers, Reading
+
+
+class Avoidance:
+    """A server of weight 0 keeps its sticky clients. So one client's errors cannot end the sessions of the others."""
+
+    def __init__(self) -> None:
+        self._layout: Layout | None = None
+        self._routes: dict[int, Outliers] = {}
+        self._troubled: set[int] = set()
+        """The backends that need a look even without requests."""
+        self._avoided: set[tuple[int, str]] = set()
+
+    def commands(
+        self, layout: Layout, rows: Mapping[tuple[int, str], Row], active: Collection[int], now: float
+    ) -> list[str]:
+        """Compare the servers, and return the commands that change their weights. `active` backends have new rows."""
+        due = self._troubled.union(active) & layout.compared.keys()
+        if layout is not self._layout:
+            self._layout = layout
+            self._routes = {number: self._routes.get(number) or Outliers() for number in layout.compared}
+            due = set(layout.compared)
+        for number in due:
+            own = {name: rows.get((number, name), Row()) for name in layout.compared[number]}
+            readings = {name: Reading(row.tally, row.in_flight) for name, row in own.items() if not row.is_down}
+            self._routes[number].observe(readings, now)
+        self._troubled = {number for number in due if not self._routes[number].is_calm}
+        avoided = {(number, name) for number in self._troubled for name in self._routes[number].avoided}
+        weights = {key: layout.servers[key].weight for key in self._avoided - avoided if key in layout.servers}
+        weights |= dict.fromkeys(avoided - self._avoided, 0)
+        self._avoided = avoided
+        return [config.weight_command(key, weight) for key, weight in weights.items()]
+
+    def task_ids(self) -> Iterator[str]:
+        """Yield the outliers to report."""
+        return (task_of(name) for number in self._troubled for name in self._routes[number].confirmed)

@@ -547,7 +547,7 @@ class Assignments(_message.Message):
     @_builtins.property
     def running(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunningTask]:
         """Only for COMPLETE after `Register.has_tasks`: tasks that run and must keep running. They are not in `tasks`. An
-        agent that lacks one of them opens a new session without `has_tasks`.
+        agent that lacks one of them opens a new session without `has_tasks`. None of them is unproved.
         """
 
     @_builtins.property

@@ -35,6 +35,7 @@ from manager.queries.ingress_network import needs_route_address, successor_of
 from manager.queries.releases import former_address
 from manager.queries.sidecars import shares_of
 from manager.queries.tasks import is_dead, is_live, is_wanted
+from manager.queries.unproved import awaits_proof
 from manager.queries.update_order import is_safe
 from manager.queries.waits import may_still_run
 from manager.state.store import Event, EventKind, Transaction, View
@@ -402,6 +403,7 @@ def _pass_on(
         log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
         log_limit=(cluster and cluster.spec.log_limit) or 0,
         is_safe=service is not None and is_safe(tx, service),
+        is_unproved=awaits_proof(tx, task),
         addresses=addresses,
     )
 

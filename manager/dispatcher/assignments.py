@@ -78,8 +78,8 @@ def _order(key: SecretOrConfigKey) -> tuple[str, str]:
     return key[0].__name__, key[1]
 
 
-_Sent = tuple[TaskState, int, bool, bool]
-"""The newest values that were sent for a task: (desired state, spec version, is released, is connected)."""
+_Sent = tuple[TaskState, int, bool, bool, bool]
+"""The last values sent for a task: (desired state, spec version, is unproved, is released, is connected)."""
 
 
 @lru_cache(maxsize=1024)
@@ -132,16 +132,16 @@ class NodeAssignments:
             before = self._sent.get(task_id)
             if before is None and task.status.state < TaskState.ASSIGNED:
                 continue
-            now = (task.desired_state, task.spec_version, is_released(task), is_connected(task))
+            now = (task.desired_state, task.spec_version, task.is_unproved, is_released(task), is_connected(task))
             self._sent[task_id] = _shared(now)
             self._secrets_and_configs.note(task)
-            if first and self.has_tasks and task.status.state is task.desired_state is TaskState.RUNNING:
+            if first and self.has_tasks and _is_settled(task):
                 running.append(pb.RunningTask(id=task_id, spec_version=now[1], status_timestamp=task.status.timestamp))
-            elif before is None or before[:2] != now[:2]:
+            elif before is None or before[:3] != now[:3]:
                 changed.append(task)
-            if now[2] and (before is None or not before[2]):
-                released.append(task_id)
             if now[3] and (before is None or not before[3]):
+                released.append(task_id)
+            if now[4] and (before is None or not before[4]):
                 connected.append(task_id)
         self._touched.clear()
         needed, not_needed = self._secrets_and_configs.take(view)
@@ -162,6 +162,10 @@ class NodeAssignments:
             drain_timeouts=_drain_timeouts(view, stopping),
         )
         return list(with_secrets_and_configs(message, needed, not_needed))
+
+
+def _is_settled(task: Task) -> bool:
+    return task.status.state is task.desired_state is TaskState.RUNNING and not task.is_unproved
 
 
 def _drain_timeouts(view: View, stopping: Iterable[Task]) -> dict[str, int]:

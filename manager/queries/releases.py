@@ -90,6 +90,10 @@ def changed_services(release: Release) -> list[ReleasedService]:
     return [member for member in release.services if member.action not in (Action.KEEP, Action.SKIP)]
 
 
+def member_of(release: Release, service: Service) -> ReleasedService | None:
+    return next((member for member in release.services if member.name == service.spec.name), None)
+
+
 def pending_backups(release: Release) -> list[str]:
     """Return the names of the volumes for whose backups a running release waits."""
     if release.state != State.RUNNING:

@@ -9,7 +9,7 @@ from manager.queries.bindings import absent_volume, exclusive_volumes
 from manager.queries.clients import listens, open_ports_of
 from manager.queries.members import quorum_of
 from manager.queries.paths import is_only_place
-from manager.queries.releases import has_mark, safe_release_of
+from manager.queries.releases import has_mark, member_of, safe_release_of
 from manager.queries.sidecars import members_of, tasks_beside
 from manager.queries.tasks import replicas_of
 from manager.queries.unnamed import passes_to, unnamed_data_of
@@ -76,7 +76,7 @@ def planned_order(view: View, service: Service) -> UpdateOrder | None:
     release = safe_release_of(view, service)
     if release is None:
         return None
-    member = next((item for item in release.services if item.name == service.spec.name), None)
+    member = member_of(release, service)
     if member is None or member.plan is None or not member.plan.method:
         return None
     stops_first = member.plan.method == Method.STOP_FIRST

@@ -79,11 +79,13 @@ class Worker:
             if task.id not in self.tasks:  # an earlier call may have failed
                 self._add(task, status)
 
-    def assign(self, tasks: Collection[Task], kept: Iterable[str] = ()) -> None:
-        """Add or change `tasks`, keep the tasks with the ids `kept`, and remove all other tasks."""
+    def assign(self, tasks: Collection[Task], kept: Collection[str] = ()) -> None:
+        """Add or change `tasks`, keep the tasks with the ids `kept` as proved ones, and remove all other tasks."""
         self.has_assignments = True
         assigned = {*kept, *(task.id for task in tasks)}
-        self.update(tasks, [key for key in self._managers if key not in assigned])
+        known = (self._managers[key].task for key in kept)
+        proved = [replace(task, is_unproved=False) for task in known if task.is_unproved]
+        self.update([*tasks, *proved], [key for key in self._managers if key not in assigned])
         if self._sweeper is None:
             self._sweeper = self._spawn(self._sweep())
 

@@ -6,7 +6,7 @@ from core.clock import MILLISECOND, SECOND
 from core.ids import IdSource
 from core.model import Cluster, Node, Release, Service, StoreObject, Task
 from core.settings.labels import STACK
-from core.settings.releases import ACTIVE, KEPT_RECORDS
+from core.settings.releases import ACTIVE, KEPT_RECORDS, State
 from manager.control.releases.expiry import remove_expired
 from manager.control.releases.renames import end_handovers
 from manager.control.releases.steps import Leader, Routing, advance
@@ -22,6 +22,8 @@ from manager.queries.releases import (
     services_of,
     without_restarts,
 )
+from manager.queries.tasks import is_live
+from manager.queries.unproved import awaits_proof
 from manager.routing.traffic import Traffic
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
 from manager.trials.switch import reported_failure
@@ -32,6 +34,7 @@ KEPT_AFTER_REMOVAL = 60 * SECOND
 """How long (ns) releases outlive their stack's last service, so that waiting clients can read their results."""
 _PERIOD = SECOND // 2
 """The time (ns) between two checks of an active release without events. Findings also change with time."""
+_MAX_MARKED = 200
 _REMOVAL_PERIOD = 10 * SECOND
 """The time (ns) between two checks of a stack with a ttl of which only volumes are left."""
 
@@ -96,7 +99,8 @@ class ReleaseSupervisor:
         expiry = expiry_of(tx, stack)
         if expiry is not None and now >= max(expiry.at, grace_end):
             remove_expired(tx, stack, expiry, self._leader.ids, now)
-        if advance(tx, stack, self._leader, now, may_expire=now >= grace_end):
+        may_go_on = advance(tx, stack, self._leader, now, may_expire=now >= grace_end)
+        if _mark_proved(tx, stack) or may_go_on:
             self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
             self._due[stack] = self._paused_until
         undo_failed_switches(tx, stack, now)
@@ -138,6 +142,18 @@ class ReleaseSupervisor:
 
 def _is_urgent(item: StoreObject) -> bool:
     return isinstance(item, Release) or (isinstance(item, Service) and reported_failure(item) is not None)
+
+
+def _mark_proved(tx: Transaction, stack: str) -> bool:
+    """Clear `Task.is_unproved` where it no longer holds, except in a revert. Return whether more tasks are left."""
+    release = active_release(tx, stack)
+    if release is not None and release.state == State.REVERTING:
+        return False
+    tasks = (task for service in services_of(tx, stack).values() for task in tx.tasks_of_service(service.id))
+    proved = [task for task in tasks if task.is_unproved and is_live(task) and not awaits_proof(tx, task)]
+    for task in proved[:_MAX_MARKED]:
+        tx.change(task, is_unproved=False)
+    return len(proved) > _MAX_MARKED
 
 
 def _tidy(tx: Transaction, stack: str, now: int) -> None:

@@ -1,0 +1,59 @@
+"""Which tasks are the first to die for memory, and for how long."""
+
+from core.settings.releases import State
+from manager.dispatcher.assignments import NodeAssignments
+from manager.queries.tasks import is_live
+from tests.support.memory.releases import migration
+from tests.unit.manager.control.releases.site import Site, app
+
+
+def unproved(site: Site) -> list[str]:
+    return sorted(task.spec.container.image for task in site.store.tasks() if task.is_unproved and is_live(task))
+
+
+def switched() -> Site:
+    site = Site()
+    site.deploy(app("web", "web:1"))
+    site.send(app("web", "web:2"))
+    site.run(3)
+    return site
+
+
+def test_new_tasks_are_unproved_until_the_release_has_passed():
+    site = switched()
+    assert unproved(site) == ["web:2"]
+    site.change_leader()
+    assert site.finish(2).state == State.SUCCEEDED
+    assert unproved(site) == []
+
+
+def test_serving_tasks_of_a_superseded_release_outrank_the_next_ones():
+    site = switched()
+    site.send(app("web", "slow:9"))
+    site.run(3)
+    assert unproved(site) == ["slow:9"]
+
+
+def test_databases_and_migrations_are_exempt():
+    site = Site()
+    site.deploy(app("db", "redis:1"))
+    site.send(app("db", "redis:2"), migration("m:30", is_job=True), app("added", "added:1"), may_stop_first=("db",))
+    site.run(8)
+    assert site.running_images("db") == ["redis:2"]
+    assert unproved(site) == ["added:1"]
+
+
+def test_node_receives_the_mark_and_its_end():
+    site = switched()
+    task = next(task for task in site.store.tasks() if task.is_unproved)
+    assignments = NodeAssignments(task.node_id)
+    assignments.has_tasks = True
+
+    def sent() -> list[bool]:
+        assignments.touch(task.id)
+        messages = assignments.next(site.store, lambda task: False, lambda task: True)
+        return [item.is_unproved for message in messages for item in message.tasks.tasks if item.id == task.id]
+
+    assert sent() == [True]
+    site.finish(2)
+    assert sent() == [False]

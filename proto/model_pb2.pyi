@@ -2365,6 +2365,32 @@ class UpdateFailure(_message.Message):
 Global___UpdateFailure: _TypeAlias = UpdateFailure  # noqa: Y015
 
 @_typing.final
+class PoolMove(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_IDS_FIELD_NUMBER: _builtins.int
+    DRAIN_FROM_FIELD_NUMBER: _builtins.int
+    MOVED_AT_FIELD_NUMBER: _builtins.int
+    drain_from: _builtins.int
+    moved_at: _builtins.int
+    @_builtins.property
+    def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        task_ids: _abc.Iterable[_builtins.str] | None = ...,
+        drain_from: _builtins.int = ...,
+        moved_at: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drain_from", b"drain_from", "moved_at", b"moved_at", "task_ids", b"task_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PoolMove: _TypeAlias = PoolMove  # noqa: Y015
+
+@_typing.final
 class Trial(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2380,6 +2406,7 @@ class Trial(_message.Message):
     OLD_ABORTS_FIELD_NUMBER: _builtins.int
     IS_SWITCH_FIELD_NUMBER: _builtins.int
     OLD_CLIENTS_FIELD_NUMBER: _builtins.int
+    POOLS_FIELD_NUMBER: _builtins.int
     old_version: _builtins.int
     step: _builtins.int
     share: _builtins.int
@@ -2393,6 +2420,8 @@ class Trial(_message.Message):
     is_switch: _builtins.bool
     @_builtins.property
     def old_clients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def pools(self) -> Global___PoolMove: ...
     def __init__(
         self,
         *,
@@ -2408,10 +2437,11 @@ class Trial(_message.Message):
         old_aborts: _builtins.int = ...,
         is_switch: _builtins.bool = ...,
         old_clients: _abc.Iterable[_builtins.str] | None = ...,
+        pools: Global___PoolMove | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["pools", b"pools"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "is_switch", b"is_switch", "old_aborts", b"old_aborts", "old_clients", b"old_clients", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "is_switch", b"is_switch", "old_aborts", b"old_aborts", "old_clients", b"old_clients", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "pools", b"pools", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2823,6 +2853,8 @@ class TaskStatus(_message.Message):
     START_FAILED_FIELD_NUMBER: _builtins.int
     HAS_WRITTEN_FIELD_NUMBER: _builtins.int
     IS_CONVERTING_FIELD_NUMBER: _builtins.int
+    HAS_POOL_FIELD_NUMBER: _builtins.int
+    HAS_ROOM_FOR_SPARE_FIELD_NUMBER: _builtins.int
     timestamp: _builtins.int
     state: _builtins.int
     message: _builtins.str
@@ -2832,6 +2864,8 @@ class TaskStatus(_message.Message):
     start_failed: _builtins.bool
     has_written: _builtins.bool
     is_converting: _builtins.bool
+    has_pool: _builtins.bool
+    has_room_for_spare: _builtins.bool
     @_builtins.property
     def container(self) -> Global___ContainerStatus: ...
     @_builtins.property
@@ -2853,10 +2887,12 @@ class TaskStatus(_message.Message):
         start_failed: _builtins.bool = ...,
         has_written: _builtins.bool = ...,
         is_converting: _builtins.bool = ...,
+        has_pool: _builtins.bool = ...,
+        has_room_for_spare: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "readiness", b"readiness"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "has_written", b"has_written", "is_converting", b"is_converting", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "has_pool", b"has_pool", "has_room_for_spare", b"has_room_for_spare", "has_written", b"has_written", "is_converting", b"is_converting", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

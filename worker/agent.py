@@ -48,6 +48,7 @@ from worker.session.managers import ManagerList
 from worker.session.session import Session
 from worker.session.standby import Standbys
 from worker.streams import StreamServer
+from worker.tasks.pools import PoolWatch
 from worker.tasks.reporter import Reporter
 from worker.tasks.task_manager import TaskManager
 from worker.tasks.worker import Worker
@@ -120,6 +121,8 @@ class Agent:
         self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports, shortages, overloads)
         self._worker = Worker(executor, database, self._reporter, clock, self._node.measure_shortage)
         self.hangs = HangWatch(self.reconnect)
+        self._pools = PoolWatch(self._worker.tasks, lambda: own_networks.known)
+        self._networks.on_applied = self._pools.networks_changed.set
         self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)
@@ -191,6 +194,7 @@ class Agent:
             await keep_running("the start of the agent", self._start)
             parts = {
                 "the watch of containers": self._executor.run,
+                "the watch of connection pools": self._pools.run,
                 "the description of the node": self._node.run,
                 "the update of published ports": self._ports.run,
                 "the update of networks": self._networks.run,

@@ -4,6 +4,7 @@ import socket
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
+from ipaddress import IPv6Address
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,8 +19,8 @@ _INFO = 2
 _ESTABLISHED, _LISTEN = 1, 10
 _REQUEST = struct.Struct("=BBBxI48x")
 """`struct inet_diag_req_v2`: family, protocol, attributes and states."""
-_RESPONSE = struct.Struct("=xBxx2s46x4xII4xI")
-"""`struct inet_diag_msg`: state, local port, the lengths of both queues, and the inode."""
+_RESPONSE = struct.Struct("=BBxx2s2s16x16s12x4xII4xI")
+"""`struct inet_diag_msg`: family, state, both ports, the remote address, the lengths of both queues, and the inode."""
 _TCP_INFO = struct.Struct("=44xI4xI64xQQ")
 """`struct tcp_info`: the milliseconds since data was last sent and received, and the bytes in both directions."""
 _INODE_COLUMN, _ACK_MODE_COLUMN = 9, 14
@@ -36,12 +37,18 @@ class Connection(NamedTuple):
     """Seconds since the server has last sent data, or else since the connection began."""
     since_received: float
     has_sent: bool
-    has_received: bool
+    received_bytes: int
     has_queued_data: bool
     """Whether the server has not read all data yet, or the client has not acknowledged all data."""
     is_interactive: bool = False
     """Whether the server has sent data just after it received some, and no delayed ACK has followed for lack of a
     response. It is read only with `has_equal_times`."""
+    client_address: str = ""
+    client_port: int = 0
+
+    @property
+    def has_received(self) -> bool:
+        return self.received_bytes > 0
 
     @property
     def has_equal_times(self) -> bool:
@@ -62,7 +69,7 @@ def incoming_connections(sock: socket.socket, pid: int) -> list[Connection]:
     listening = set()
     connections = []
     for body in _dump(sock):
-        state, port_bytes, unread, unacknowledged, inode = _RESPONSE.unpack_from(body)
+        family, state, port_bytes, client_port, client, unread, unacknowledged, inode = _RESPONSE.unpack_from(body)
         port = int.from_bytes(port_bytes, "big")
         info = dict(netlink.attributes(body[_RESPONSE.size :])).get(_INFO, b"")
         if state == _LISTEN:
@@ -74,14 +81,24 @@ def incoming_connections(sock: socket.socket, pid: int) -> list[Connection]:
                 since_sent=sent_ms / 1000,
                 since_received=received_ms / 1000,
                 has_sent=sent_bytes > 0,
-                has_received=received_bytes > 0,
+                received_bytes=received_bytes,
                 has_queued_data=unread + unacknowledged > 0,
+                client_address=_address(family, client),
+                client_port=int.from_bytes(client_port, "big"),
             )
             connections.append((inode, connection))
     incoming = [(inode, connection) for inode, connection in connections if connection.port in listening]
     undecided = {inode for inode, connection in incoming if connection.has_equal_times}
     interactive = undecided.intersection(_interactive_inodes(pid)) if undecided else set()
     return [connection._replace(is_interactive=inode in interactive) for inode, connection in incoming]
+
+
+def _address(family: int, packed: bytes) -> str:
+    """Return the address as text. An IPv4 client of an IPv6 socket gets its IPv4 address."""
+    if family == socket.AF_INET:
+        return socket.inet_ntoa(packed[:4])
+    address = IPv6Address(packed)
+    return str(address.ipv4_mapped or address)
 
 
 def _interactive_inodes(pid: int) -> Iterator[int]:

@@ -149,7 +149,7 @@ class ReleaseWatch:
     errors_before: int = 0
     has_counts: bool = False
     is_over: bool = False
-    """Whether the new version has passed. From then on, nothing is reverted, unless the watch is repeated."""
+    """Whether the new version has passed. From then on, nothing is reverted."""
     withdrawn: tuple[str, ...] = ()
     """The ids of the services to be removed, once only `old_clients` reach them. The watch shows who misses them."""
     old_clients: tuple[str, ...] = ()
@@ -160,7 +160,7 @@ class ReleaseWatch:
     """Set at the end of the watch of a stack with routes, from feature level 8."""
     passed_at: int = 0
     repeated_at: int = 0
-    """When a second watch began, because connection pools had stayed with the old tasks during the first."""
+    """When a leader of version 0.5.0 began a second watch, for connection pools."""
 
 
 @dataclass(frozen=True, slots=True)

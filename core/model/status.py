@@ -203,6 +203,17 @@ class UpdateStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class PoolMove:
+    """The early stop of a switch's old tasks that connection pools use. See `manager.control.releases.pools`."""
+
+    task_ids: tuple[str, ...] = ()
+    drain_from: int = 0
+    """Their drain timeout counts from this time, so that the early stop cuts no request short."""
+    moved_at: int = 0
+    """When the last of them had stopped; 0 until then."""
+
+
+@dataclass(frozen=True, slots=True)
 class Trial:
     """The progress of a switch or a canary update: new tasks run beside the old ones, which have `previous_spec`."""
 
@@ -228,6 +239,7 @@ class Trial:
     """Whether a release replaces all tasks in one step. The share is then 0 or 100, and applies to all clients."""
     old_clients: tuple[str, ...] = ()
     """The ids of the other tasks that the release replaces. They keep reaching the old tasks after the switch."""
+    pools: PoolMove | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -261,7 +273,7 @@ class ContainerStatus:
     """The grace period (ns), if the container had not stopped by its end and was killed; else 0."""
     hidden_files: tuple[HiddenFiles, ...] = ()
     had_clients: bool = False
-    """Whether clients still sent data on open connections when the task had to stop."""
+    """Whether clients still sent data on open connections when the task had to stop. Only 0.5.0 sets it."""
     was_interrupted: bool = False
     """Whether its engine, its host or a user has ended it."""
     stop_signal: str = ""
@@ -306,6 +318,10 @@ class TaskStatus:
     """Whether the node has found that the task wrote to its volume or folder while it started."""
     is_converting: bool = False
     """Whether the starting task has written, and does not listen yet."""
+    has_pool: bool = False
+    """Whether other containers have kept sending requests on open connections since the switch to new tasks."""
+    has_room_for_spare: bool = False
+    """With `has_pool`: whether the node has free memory for another such task."""
 
     @property
     def killed_after(self) -> int:

@@ -78,6 +78,13 @@ class Spared(StrEnum):
 FOR_DATA = (Spared.DATA, Spared.RETURNED)
 
 
+class Pools(StrEnum):
+    """The tasks that connection pools use after a switch."""
+
+    OLD = "old"
+    NEW = "new"
+
+
 class Progress(StrEnum):
     WAITING = "waiting"
     UPDATING = "updating"

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from itertools import islice
 
-from core.model import Release, Service, StoreObject, Task, TaskState
+from core.model import PoolMove, Release, Service, StoreObject, Task, TaskState
 from core.settings.labels import STACK
 from core.settings.releases import State
 from core.settings.service import settings_of
@@ -25,6 +25,16 @@ def is_switching(service: Service) -> bool:
 def is_switched(service: Service) -> bool:
     """Return whether all clients go to the new tasks, while the old ones still run."""
     return service.trial is not None and service.trial.is_switch and service.trial.share > 0
+
+
+def pool_move_of(service: Service) -> PoolMove | None:
+    return service.trial.pools if service.trial else None
+
+
+def tasks_with_pools(view: View, service: Service) -> list[Task]:
+    """Return the old tasks of a switched service that still get requests on open connections."""
+    old = (task for task in view.tasks_of_service(service.id) if not task.is_on_trial)
+    return [task for task in old if task.status.has_pool and counts_as_running(view, task)]
 
 
 def is_canary_task(task: Task) -> bool:
@@ -129,6 +139,9 @@ def drain_timeout_of(view: View, task: Task) -> int:
     """
     service = view.service(task.service_id)
     timeout = settings_of(service.spec if service else task.spec).updates.drain_timeout
+    move = pool_move_of(service) if service else None
+    if move is not None and task.id in move.task_ids:
+        return timeout + max(0, move.drain_from - task.meta.updated_at)
     if not timeout:
         return 0
     is_awaited = any(is_live(other) and other.desired_state is TaskState.READY for other in neighbours(view, task))

@@ -24,7 +24,7 @@ from core.settings.updates import MAX_SWITCHED
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_details import details_of, with_message
 from manager.orchestrator.update_status import HALTED, IN_PROGRESS, config_of, finish, pause, state_of
-from manager.queries.clients import is_switching
+from manager.queries.clients import is_switching, pool_move_of
 from manager.queries.conditions import serves
 from manager.queries.nodes import is_silent
 from manager.queries.releases import active_release, is_past_watch
@@ -95,10 +95,20 @@ def advance_switch(tx: Transaction, service: Service, new_tasks: Sequence[Task],
         _retire_old_tasks(tx, service, now)
 
 
-def watch_end(view: View, service: Service) -> int:
+def monitor_end(view: View, service: Service) -> int:
     """Return the time (ns) at which the new tasks of a switch have all served for their monitor period."""
     assert service.trial is not None
-    return service.trial.step_started_at + (config_of(view, service).monitor or DEFAULT_MONITOR)
+    return service.trial.step_started_at + _monitor_of(view, service)
+
+
+def watch_end(view: View, service: Service) -> int:
+    """Like `monitor_end`, but if connection pools have moved to the new tasks, the period counts from then."""
+    move = pool_move_of(service)
+    return max(monitor_end(view, service), move.moved_at + _monitor_of(view, service) if move else 0)
+
+
+def _monitor_of(view: View, service: Service) -> int:
+    return config_of(view, service).monitor or DEFAULT_MONITOR
 
 
 def _keep_number(tx: Transaction, service: Service, new_tasks: Sequence[Task], ids: IdSource, now: int) -> None:

@@ -98,7 +98,6 @@ class ContainerController:
         self._shared_parts: Collection[str] = ()
         self._has_health_check = False
         self._killed_after = 0
-        self._had_clients = False
         self._was_interrupted = False
         self._was_stopped = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
@@ -189,10 +188,7 @@ class ContainerController:
         container = await self._find()
         status = self._observed.container or self._task.status.container
         if container is not None and status is not None and not container.ended.done():
-            await open_requests.until_idle(status.pid, self._note_request)
-
-    def _note_request(self) -> None:
-        self._had_clients = True
+            await open_requests.until_idle(status.pid)
 
     async def shutdown(self) -> None:
         await self._wait_for_change()
@@ -516,7 +512,6 @@ class ContainerController:
             pid=0,
             exit_code=code,
             killed_after=self._killed_after,
-            had_clients=self._had_clients,
             was_interrupted=self._was_interrupted,
         )
         self._observed = dataclasses.replace(self._observed, container=ended)

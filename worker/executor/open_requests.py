@@ -2,7 +2,6 @@
 
 import asyncio
 import time
-from collections.abc import Callable
 
 from core.errors import FailedPrecondition
 from core.linux import tcp_connections
@@ -38,19 +37,14 @@ def _may_hide_request(connection: Connection) -> bool:
     return connection.has_equal_times and connection.since_received < DELAYED_ACK
 
 
-async def until_idle(pid: int, on_request: Callable[[], None]) -> None:
-    """Return when no connection to the network of the process `pid` has an open request, or if none can be read.
-
-    Call `on_request` if a client has sent data in the last QUIET_TIME seconds.
-    """
+async def until_idle(pid: int) -> None:
+    """Return when no connection to the network of the process `pid` has an open request, or if none can be read."""
     begin = time.monotonic()
     was_idle = False
     try:
         with await asyncio.to_thread(call_inside, pid, tcp_connections.open_socket) as sock:
             while True:
                 connections = await asyncio.to_thread(tcp_connections.incoming_connections, sock, pid)
-                if any(item.has_received and item.since_received < QUIET_TIME for item in connections):
-                    on_request()
                 is_idle = not any(has_open_request(item, time.monotonic() - begin) for item in connections)
                 if is_idle and (was_idle or not any(map(_may_hide_request, connections))):
                     return

@@ -46,6 +46,7 @@ class NetworksFollower:
         self._offered = self._applied = 0
         """The numbers of updates."""
         self._progress = asyncio.Condition()
+        self.on_applied: Callable[[], None] = lambda: None
 
     def open(self, outbox: Outbox) -> Receivers:
         parts: list[NetworkUpdate] = []
@@ -99,6 +100,7 @@ class NetworksFollower:
             else:
                 self._last = ack.version, on_ack
                 on_ack(ack)
+                self.on_applied()
                 async with self._progress:
                     self._applied = offered
                     self._progress.notify_all()

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from core.model import DNSConfig, NetworkAck, NetworkUpdate, Subnet, Task
 from core.model.status import NodeReport
+from worker.network.state import KnownNetwork
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +51,11 @@ class Standalone:
 
 
 class Networks(Protocol):
+    @property
+    def known(self) -> tuple[KnownNetwork, ...]:
+        """The cluster's networks that this node uses."""
+        ...
+
     @property
     def features(self) -> tuple[str, ...]:
         """The features for NodeDescription.network_features."""
@@ -98,6 +104,7 @@ class Networks(Protocol):
 class NoNetworks:
     """Acknowledges every update without applying it, for simulated nodes."""
 
+    known: tuple[KnownNetwork, ...] = ()
     features: tuple[str, ...] = ("overlay", "ipv6")
     problems: tuple[NodeReport, ...] = ()
     encryption_problem = ""

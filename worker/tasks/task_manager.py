@@ -122,6 +122,12 @@ class TaskManager:
         self._released = True
         self._run_next_step()
 
+    def report_pool(self, has_pool: bool, has_room_for_spare: bool = False) -> None:
+        """Report a change of `TaskStatus.has_pool` while the task runs."""
+        if has_pool != self.status.has_pool and self.status.state is TaskState.RUNNING:
+            status = replace(self.status, has_pool=has_pool, has_room_for_spare=has_room_for_spare)
+            self._set_status(replace(status, timestamp=self._clock.now()))
+
     async def close(self) -> None:
         """Stop managing the task and leave its container as it is."""
         if self._release_timer is not None:

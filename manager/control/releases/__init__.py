@@ -18,6 +18,7 @@ old tasks (`manager/trials/switch.py`), removals come last (`removals.py`), and 
 ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, and ends the watch.
 
 `update_plan/` decides how each service is updated, and `switches.py` begins, ends and undoes the switches.
+`pools.py` moves connection pools to the new tasks during the watch.
 `sparing.py` decides which services keep their new version in a revert.
 
 A restart raises `force_update` in the present specs, and its revert lowers it again (`restarts.py`). Other releases

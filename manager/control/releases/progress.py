@@ -9,15 +9,15 @@ from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, State
 from core.settings.service import settings_of
 from core.units import format_duration
+from manager.control.releases.allowed_waits import stop_deadline
 from manager.control.releases.backups import is_backing_up
 from manager.control.releases.one_shots import busy_one_shots
 from manager.control.releases.service_progress import ServiceJudge, Verdict
 from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
-from manager.orchestrator.restart import stop_limit
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import config_of, has_unfinished_revert
-from manager.queries.clients import drain_timeout_of, is_switching, listens
+from manager.queries.clients import is_switching, listens
 from manager.queries.conditions import serves
 from manager.queries.finding import ADVISORIES, OF_HOSTS
 from manager.queries.handover import rivals_of
@@ -224,7 +224,7 @@ class Judge:
         if self._verdicts[name].progress not in READY:
             return True
         tasks = self._view.tasks_of_service(self._services[name].id)
-        return any(self._is_stopping(task) for task in tasks if not is_wanted(task))
+        return any(is_stopping(self._view, task, self._now) for task in tasks if not is_wanted(task))
 
     def _waits_by_itself(self, spec: ServiceSpec) -> bool:
         """Return whether the service has not started yet, so that its tasks wait for its dependencies anyway."""
@@ -255,17 +255,18 @@ class Judge:
         """Return RETIRING while a task of the service stops, or else DONE."""
         is_removed = self._view.service(service_id) is None
         for task in self._view.tasks_of_service(service_id):
-            if (is_removed or not is_wanted(task)) and self._is_stopping(task):
+            if (is_removed or not is_wanted(task)) and is_stopping(self._view, task, self._now):
                 return Verdict(Progress.RETIRING, active_until=self._now)
         return Verdict(Progress.DONE)
 
-    def _is_stopping(self, task: Task) -> bool:
-        """Return whether the task may still run. Give up on a task that has had all the time for its stop."""
-        if not may_still_run(self._view, task):
-            return False
-        if task.meta.version == PENDING or is_wanted(task):
-            return True
-        return self._now < task.meta.updated_at + drain_timeout_of(self._view, task) + stop_limit(task)
+
+def is_stopping(view: View, task: Task, now: int) -> bool:
+    """Return whether the task may still run. Give up on a task that has had all the time for its stop."""
+    if not may_still_run(view, task):
+        return False
+    if task.meta.version == PENDING or is_wanted(task):
+        return True
+    return now < stop_deadline(view, task)
 
 
 def stalled(code: Cause, limit: int, verdicts: Mapping[str, Verdict], is_teams: bool) -> ReleaseCause:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from core.clock import SECOND
 from core.model import (
+    PoolMove,
     Protocol,
     ReadyState,
     Release,
@@ -17,10 +18,10 @@ from core.model import (
     UpdateStatus,
 )
 from core.settings import ready
-from core.settings.releases import NO_LIMIT, Action, Cause, Progress, State
+from core.settings.releases import NO_LIMIT, Action, Cause, Pools, Progress, State
 from core.settings.service import settings_of
 from core.units import format_duration
-from manager.control.releases.allowed_waits import end_of_allowed_waits
+from manager.control.releases.allowed_waits import end_of_allowed_waits, stop_deadline
 from manager.control.releases.one_shots import is_busy
 from manager.control.releases.restarts import force_update_of
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
@@ -32,11 +33,11 @@ from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_details import failure_of
 from manager.orchestrator.update_status import config_of
 from manager.queries import members
-from manager.queries.clients import is_switched, is_switching, listens
+from manager.queries.clients import is_switched, is_switching, listens, pool_move_of, tasks_with_pools
 from manager.queries.conditions import serving_tasks
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import host_of, is_dead, is_dirty, label_of, newest, replicas_of
+from manager.queries.tasks import host_of, is_dead, is_dirty, is_wanted, label_of, newest, replicas_of
 from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import PENDING, View
 from manager.trials.switch import watch_end
@@ -63,7 +64,8 @@ class Verdict:
     """Whether the old tasks of a server have stopped before the new ones started."""
     has_switched: bool | None = None
     """Whether the new tasks have the clients; None unless old and new tasks run side by side for a switch."""
-    is_watched_again: bool = False
+    pools: Pools | None = None
+    """Which tasks the clients with open connections use after the switch; None if no node has reported any."""
 
 
 def is_past_timeout(release: Release, now: int) -> bool:
@@ -87,7 +89,7 @@ class ServiceJudge:
         self._now = now
         self._sent_at = service.release.at
         self._is_revert = service.release.is_revert
-        self._repeated_at = release.watch.repeated_at if release.watch and not self._is_revert else 0
+        self._move = pool_move_of(service)
         self._is_first = is_first(release)
         self._status = status_of(view, service, now)
         self._config = config_of(view, service)
@@ -116,13 +118,14 @@ class ServiceJudge:
             return verdict
         if not self._is_watched():
             return replace(verdict, progress=Progress.DONE)
-        return replace(verdict, progress=Progress.WATCHING, is_watched_again=self._repeated_at > 0)
+        return replace(verdict, progress=Progress.WATCHING)
 
     def _while_updating(self) -> Verdict:
         last_progress = max([self._sent_at, *map(self._ready_at, self._new_tasks)])
         is_migrating = self._member.is_one_shot and is_busy(self._view, self._service)
         if is_migrating or self._status.phase is Phase.CANARY:
             last_progress = self._now
+        last_progress = max(last_progress, self._end_of_move())
         waits_end = end_of_allowed_waits(self._view, self._release, self._service, last_progress)
         is_replaced = bool(self._new_tasks) and not self._member.is_one_shot
         return Verdict(
@@ -132,7 +135,24 @@ class ServiceJudge:
             watch_time=self._monitor if is_replaced else 0,
             was_down=is_replaced and self._follows_a_stop() and listens(self._view, self._service),
             has_switched=is_switched(self._service) if is_switching(self._service) else None,
+            pools=self._pools(),
         )
+
+    def _pools(self) -> Pools | None:
+        if not is_switched(self._service):
+            return None
+        if self._awaits_pools() or tasks_with_pools(self._view, self._service):
+            return Pools.OLD
+        return Pools.NEW if self._move else None
+
+    def _end_of_move(self) -> int:
+        """Return when (ns) the pools have moved, or the time limit of their tasks' stops; 0 before these."""
+        move = self._move or PoolMove()
+        stopped = [task for task in filter(None, map(self._view.task, move.task_ids)) if not is_wanted(task)]
+        return move.moved_at or max((stop_deadline(self._view, task) for task in stopped), default=0)
+
+    def _awaits_pools(self) -> bool:
+        return self._move is not None and not self._move.moved_at
 
     def _follows_a_stop(self) -> bool:
         """Return whether the new tasks have waited for the stop of old tasks, or of a removed service."""
@@ -159,7 +179,7 @@ class ServiceJudge:
             return ReleaseCause(Cause.NO_PROGRESS, message, self._member.name)
         if not self._is_first:  # in a new stack, the database may still start
             for item in self._status.findings:
-                if _is_error(item, Code.NOT_READY) and item.task is not None:
+                if _is_error(item, Code.NOT_READY) and item.task is not None and not self._is_spare(item.task):
                     return self._cause_in(Cause.NOT_READY, item)
         for task in self._without_port():
             if self._is_late(self._ready_at(task)) and task.status.readiness is not None:
@@ -257,12 +277,10 @@ class ServiceJudge:
 
     def _is_watched(self) -> bool:
         if is_switching(self._service):
-            return self._now < watch_end(self._view, self._service)
+            return self._awaits_pools() or self._now < watch_end(self._view, self._service)
         if self._status.phase not in (Phase.RUNNING, Phase.COMPLETE):
             return True
         starts = [self._ready_at(task) for task in self._new_tasks if not is_dead(task)]
-        if starts:
-            starts.append(self._repeated_at)
         if self._has_new_route_port():  # tasks that stay have not been checked on it, so the routers must try it
             starts.append(self._sent_at)
         return any(self._now < start + self._monitor for start in starts)
@@ -302,6 +320,9 @@ class ServiceJudge:
 
     def _cause_in(self, code: Cause, finding: Finding) -> ReleaseCause:
         return ReleaseCause(code, finding.message, self._member.name, finding.task.id if finding.task else "")
+
+    def _is_spare(self, task: Task) -> bool:
+        return self._move is not None and not task.is_on_trial
 
     def _is_new(self, task: Task) -> bool:
         return not 0 < task.meta.created_at < self._sent_at

@@ -15,6 +15,7 @@ from manager.control.kinds import writes_of
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
+from manager.control.releases.pools import move_pools
 from manager.control.releases.progress import READY, Judge, stalled
 from manager.control.releases.renames import hand_over, takes_over
 from manager.control.releases.restarts import force_update_of, refill
@@ -94,8 +95,6 @@ def _advance_running(
     tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], leader: Leader, now: int
 ) -> ReleaseCause | None:
     """Send the due services, or else watch the release, or else end it. Return the cause if it fails."""
-    if leader.watches is not None and leader.watches.repeat_for_pools(tx, release, verdicts, now):
-        return None
     mark = tx.mark
     refusal = _send_due(tx, release, verdicts, leader.ids, now)
     if refusal is not None or tx.mark > mark:
@@ -106,6 +105,7 @@ def _advance_running(
         return None
     hand_over(tx, release, [name for name, verdict in verdicts.items() if verdict.progress not in READY])
     withdraw_names(tx, release, verdicts)
+    move_pools(tx, release, verdicts, leader.ids, now)
     give_room(tx, _stored(tx, release), now)
     if tx.mark > mark or leader.watches is None:
         return None

@@ -5,16 +5,16 @@ from dataclasses import dataclass, field, replace
 
 from core.clock import SECOND
 from core.levels import LEVEL_0_6
-from core.model import Node, Release, ReleaseCause, ReleaseWatch, Service, Silence, Task
+from core.model import Node, Release, ReleaseCause, ReleaseWatch, Service, Silence
 from core.model.requests import OUTCOME_TEXTS, Regression, RequestOutcome
-from core.settings.releases import Action, Cause, Progress, Revert, State
+from core.settings.releases import Cause, Progress, Revert, State
 from core.settings.service import settings_of
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.progress import READY
 from manager.control.releases.route_scope import awaited_by_routes, is_server, lasting_services, may_fail_all
 from manager.control.releases.service_progress import Verdict, is_past_timeout
 from manager.queries.nodes import end_of_silence, is_silent
-from manager.queries.releases import changed_services, has_mark, is_first, services_of
+from manager.queries.releases import changed_services, is_first, services_of
 from manager.routing.traffic import Traffic
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
@@ -130,28 +130,6 @@ class Watches:
         outage_ends = (end for node_id, end in ends.items() if may_fail_all(view, node_id, services))
         return Excuses(max(ends.values(), default=0), max([self._disturbed_until, *outage_ends]))
 
-    def repeat_for_pools(self, tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int) -> bool:
-        """Begin a second watch if the old tasks have stopped, and had kept clients until then. Return whether so.
-
-        A connection pool stays with an old task until its stop, so the first watch has not seen these requests.
-        """
-        watch = release.watch
-        if watch is None or not watch.is_over or watch.repeated_at or not _judges_routes(tx, release):
-            return False
-        if any(verdict.progress is Progress.RETIRING for verdict in verdicts.values()):
-            return False
-        if any(item.is_removed_last and tx.service_by_name(item.name) is None for item in release.services):
-            return False  # the old service of a rename is gone, so a revert would leave its routes without tasks
-        changed = [tx.service_by_name(item.name) for item in changed_services(release) if item.action != Action.REMOVE]
-        if not all(has_mark(release, service) for service in changed):
-            return False  # a revert would undo what a user has done since the watch
-        tasks = (task for service in filter(None, changed) for task in tx.tasks_of_service(service.id))
-        if not any(_had_clients_after(task, watch.passed_at) for task in tasks):
-            return False
-        self.forget(release.stack)
-        tx.change(release, watch=replace(watch, is_over=False, repeated_at=now))
-        return True
-
     def _logs(self, services: Mapping[str, Service]) -> dict[str, RequestLog]:
         return {key: log for service in services.values() for key, log in self._traffic(service.id).logs.items()}
 
@@ -166,11 +144,6 @@ def withdraw_names(tx: Transaction, release: Release, verdicts: Mapping[str, Ver
     if _has_all_servers(release, verdicts) and _judges_routes(tx, release):
         watch = replace(release.watch, withdrawn=tuple(leaving), old_clients=outgoing_tasks(tx, release))
         tx.change(release, watch=watch)
-
-
-def _had_clients_after(task: Task, time: int) -> bool:
-    container = task.status.container
-    return container is not None and container.had_clients and task.meta.updated_at >= time
 
 
 def running_watch_time(release: Release, verdicts: Mapping[str, Verdict]) -> int:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from core.clock import SECOND
-from core.settings.releases import FOR_DATA, Action, Cause, Progress, Spared, State
+from core.settings.releases import FOR_DATA, Action, Cause, Pools, Progress, Spared, State
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
 from pyswarm.common import api
@@ -62,10 +62,14 @@ def progress_of(item: api.ReleasedService) -> str:
     """Return how far a release has come with one of its services."""
     count = f"{item.get('Running', 0)} out of {item.get('Desired', 0)}"
     tasks = f"{count} tasks"
-    if item.get("SecondWatch"):
+    if item.get("SecondWatch"):  # from version 0.5.0
         return "watching again, because open connections stayed with the old tasks until these stopped"
+    if item.get("Pools") == Pools.OLD:
+        return "open connections still use the old tasks, until these stop"
+    if item.get("Pools") == Pools.NEW:
+        return "open connections have moved to the new tasks; the watch counts from now"
     if item.get("Switched"):
-        return "clients have switched to the new tasks; the old ones stay during the watch"
+        return "new connections go to the new tasks; the old ones stay during the watch"
     if "Switched" in item:
         return f"{count} new tasks are ready; the old ones serve"
     match item["Progress"]:

@@ -226,6 +226,7 @@ class ReleaseProgress(TypedDict, total=False):
     Desired: int
     WaitsFor: list[str]
     Switched: bool
+    Pools: str
     SecondWatch: bool
     Findings: list[Finding]
 

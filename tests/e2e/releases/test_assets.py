@@ -115,7 +115,7 @@ def test_volume_keeps_the_assets_where_no_router_reaches_the_old_tasks(shop: Sho
     shop.wait_until_open("app")
     with steady_requests(shop.cluster.host("m1").address, *place, path="/app.1.js") as assets:
         assets.wait_for("script")
-        assert "shop_app: clients have switched to the new tasks" in deploy(2)
+        assert "shop_app: new connections go to the new tasks" in deploy(2)
         assets.wait_for("script")
     assert assets.failures == []
     assert Requests(shop.cluster.host("m1").address, *place, path="/app.2.js").get() == "script"

@@ -55,7 +55,7 @@ def test_backend_without_a_port_switches_unnoticed_and_its_errors_revert_it(shop
         good = behind_proxy(f"sleep 2; {with_orders('2')}")
         good["back"]["deploy"] = SHORT_WATCH
         output = shop.deploy(good)
-        assert "shop_back: clients have switched to the new tasks" in output
+        assert "shop_back: new connections go to the new tasks" in output
         assert "!" not in output
         requests.wait_for("2")
         assert requests.failures == []

@@ -56,7 +56,7 @@ class SimAgent:
         """Ids of the secrets and configs on the node."""
         self.lost: set[str] = set()
         """Tasks whose node was down or removed. Managers replace them even if the containers still run."""
-        self.networks_held = HeldNetworks(world, node_id)
+        self.networks_held = HeldNetworks(world, node_id, self._find_pools)
         self.volumes = VolumeAgent(world, self)
         self._world = world
         self._session = 0
@@ -182,6 +182,18 @@ class SimAgent:
                 self._world.cluster.report_status(self.id, task_id, status)
 
         self._world.after(self._reported_at - self._world.now, arrive)
+
+    def _find_pools(self) -> None:
+        """Report which tasks have pools, after a change of the networks. Those in slot 2 have no room for a spare."""
+        if self.id != _NODE_WITH_POOLS:
+            return
+        peers = (peer for network in self.networks_held.peers.values() for peer in network.values())
+        pooled = {peer.task_id for peer in peers if peer.serves_old_clients}
+        for task_id, held in self.held.items():
+            if held.status.state is TaskState.RUNNING and held.status.has_pool != (task_id in pooled):
+                held.status = replace(held.status, has_pool=task_id in pooled, has_room_for_spare=held.task.slot != 2)
+                if self.connected:
+                    self._report(task_id)
 
     def report_volumes(self, report: NodeVolumes, session: int) -> None:
         """The leader stores these reports apart from those of tasks, so one may overtake the other."""
@@ -336,8 +348,7 @@ class SimAgent:
         if reason:
             self._end(held, reason)
         else:
-            had_clients = step.call is Call.SHUTDOWN and self.id == _NODE_WITH_POOLS
-            self._set_status(held, succeeded(held.status, step, self._observed(0, had_clients), self._world.now))
+            self._set_status(held, succeeded(held.status, step, self._observed(0), self._world.now))
 
     def _failure(self, held: HeldTask, step: Step) -> str:
         image = held.task.spec.container.image
@@ -367,5 +378,5 @@ class SimAgent:
         held.step_number += 1
         self._world.after(self._world.rng.randrange(STOP_TIME), lambda: self._stop_container(held.task.id))
 
-    def _observed(self, exit_code: int, had_clients: bool = False) -> Observed:
-        return Observed(ContainerStatus("c" * 64, 1, exit_code, "172.17.0.2", had_clients=had_clients))
+    def _observed(self, exit_code: int) -> Observed:
+        return Observed(ContainerStatus("c" * 64, 1, exit_code, "172.17.0.2"))

@@ -200,7 +200,12 @@ class LogRules:
             if config_of(service).order is UpdateOrder.START_FIRST and self._may_stay(task, service):
                 others = self._store.tasks_of_slot(task.service_id, slot_of(task))
                 runs = any(is_live(other) and other.status.state is TaskState.RUNNING for other in others)
-                assert runs, f"{task.id} was stopped before another task of its slot ran"
+                is_surplus = task.status.has_pool and self._has_all_new_tasks(service)  # the release scales down
+                assert runs or is_surplus, f"{task.id} was stopped before another task of its slot ran"
+
+    def _has_all_new_tasks(self, service: Service) -> bool:
+        new = (task for task in self._store.tasks_of_service(service.id) if task.is_on_trial and is_live(task))
+        return len({task.slot for task in new if task.status.state is TaskState.RUNNING}) == service.spec.replicas
 
     def _may_stay(self, task: Task, service: Service) -> bool:
         """Return whether the task can keep running until its replacement runs."""

@@ -62,7 +62,8 @@ def lead(world: "World") -> NetworkFeed:
 class HeldNetworks:
     """The networks on one node. They stay as they are while the node is disconnected."""
 
-    def __init__(self, world: "World", node_id: str) -> None:
+    def __init__(self, world: "World", node_id: str, on_applied: Callable[[], None]) -> None:
+        self._on_applied = on_applied
         self.peers: dict[str, dict[str, NetworkPeer]] = {}
         """The peers that the node has received, by network id and task id."""
         self.keys = NodeKeys(world, node_id)
@@ -105,6 +106,7 @@ class HeldNetworks:
         for network_id in update.removed:
             del self.peers[network_id]
         if not update.more:
+            self._on_applied()
             held = (peer for key in self._encrypted & self.peers.keys() for peer in self.peers[key].values())
             self.keys.applied([peer for peer in held if peer.node_id == self._node_id])
             self._acknowledged_at = max(self._acknowledged_at, self._world.now + self._world.latency())

@@ -4,13 +4,14 @@
   The silence of a node is no such fault.
 - In a switch or a rename, an address never leads to two versions at once.
 - The route and the published port lead to the same tasks.
+- In a switch, only an old task with a pool stops: once its spare runs, or after the monitor period.
 - No running task is restarted that has the version which its service should have, as after the revert of a switch.
 """
 
 from collections import Counter
 from collections.abc import Iterable
 
-from core.model import Availability, NetworkPeer, Task, TaskState
+from core.model import Availability, NetworkPeer, Service, Task, TaskState
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.networks.ingress_state import IngressTable
@@ -19,6 +20,7 @@ from manager.queries.nodes import is_lost
 from manager.queries.releases import is_past_watch, newest_release, releases_of, services_of
 from manager.routing.router_state import RouterTable
 from manager.state.store import Commit, EventKind, Store
+from manager.trials.switch import monitor_end
 from tests.support.cluster_sim.log_rules import is_live
 
 HOST = "shop.test"
@@ -133,7 +135,9 @@ class ClientRules:
             return
         if task.is_leaving or self._is_taken_by_fault(task):
             return
-        if service.trial is not None:  # a second deployment keeps the version that has the clients, and no older one
+        if service.trial is not None and service.trial.share and task.status.has_pool:
+            self._check_pool_move(task, service)
+        elif service.trial is not None:  # a second deployment keeps the version that has the clients, and no older one
             kept = service.previous_spec.task
             is_kept = (task.spec.container, task.spec.force_update) == (kept.container, kept.force_update)
             assert not is_kept, f"the old task {task.id} stops during a switch"
@@ -142,6 +146,13 @@ class ClientRules:
         wanted = service.spec.task
         is_current = (task.spec.container, task.spec.force_update) == (wanted.container, wanted.force_update)
         assert is_surplus or not is_current, f"{task.id} is restarted, although it has the version of its service"
+
+    def _check_pool_move(self, task: Task, service: Service) -> None:
+        others = filter(is_live, self._store.tasks_of_slot(service.id, task.slot))
+        has_spare = any(not other.is_on_trial and other.status.state is TaskState.RUNNING for other in others)
+        is_due = task.meta.updated_at >= monitor_end(self._store, service)
+        assert has_spare or is_due, f"the old task {task.id} stops early without a spare"
+        self._outcomes["pool moved with a spare" if has_spare else "pool moved without a spare"] += 1
 
 
 def _ids(tasks: Iterable[Task]) -> list[str]:

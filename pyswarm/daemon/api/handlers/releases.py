@@ -96,7 +96,8 @@ async def inspect(request: web.Request) -> web.Response:
 
     During the watch, `WatchTime` has its planned length. Then [`Evidence`](watch.md#the-evidence) says what it saw.
     While a service has old and new tasks for a switch, `Switched` says whether the new ones have the clients.
-    `SecondWatch` is set while the watch is repeated for connection pools.
+    `Pools` is `old` while connection pools still use the old tasks, and `new` once they have moved. Only a manager of
+    version 0.5.0 sets `SecondWatch`, while it repeats the watch for them.
     """
     cluster, stack, number = control(request), request.match_info["stack"], request.match_info["number"]
     view, _ = await cluster.read_state()
@@ -206,7 +207,5 @@ async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[F
     counts: api.ReleaseProgress = (
         {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}
     )
-    details: api.ReleaseProgress = omit_zero(
-        WaitsFor=list(verdict.waits_for), SecondWatch=verdict.is_watched_again, **shown
-    )
+    details: api.ReleaseProgress = omit_zero(WaitsFor=list(verdict.waits_for), Pools=verdict.pools or "", **shown)
     return {"Progress": verdict.progress, **counts, **details, **omit_none(Switched=verdict.has_switched)}

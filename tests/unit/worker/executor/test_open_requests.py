@@ -81,12 +81,12 @@ def test_request_at_once_after_a_response_is_open_and_one_with_a_response_at_onc
 
 
 def test_first_request_is_open_although_it_has_come_in_the_same_clock_tick_as_its_connection():
-    connection = Connection(80, LATER, LATER, has_sent=False, has_received=True, has_queued_data=False)
+    connection = Connection(80, LATER, LATER, has_sent=False, received_bytes=1, has_queued_data=False)
     assert has_open_request(connection, waited=0)
 
 
 def test_response_that_still_flows_is_open_but_a_pool_is_idle_between_two_requests():
-    download = Connection(80, 1, LATER, has_sent=True, has_received=True, has_queued_data=False)
+    download = Connection(80, 1, LATER, has_sent=True, received_bytes=1, has_queued_data=False)
     assert has_open_request(download, waited=3)
     assert has_open_request(download._replace(since_sent=LATER, has_queued_data=True), waited=3)
     assert not has_open_request(download._replace(since_received=2), waited=3)

@@ -33,7 +33,7 @@ class SlowNetworks:
         self.allowed = asyncio.Semaphore(0)
         self.failures = failures
         self.features = ("overlay",)
-        self.problems = self.host_subnets = self.host_routes = ()
+        self.known = self.problems = self.host_subnets = self.host_routes = ()
         self.encryption_problem = ""
 
     async def apply(self, update):

@@ -25,7 +25,8 @@ from typing import Any, NamedTuple
 
 from benchmarks.report import publish, report_progress
 from tests.support.servers.versions import RELEASE_0_5, unpack
-from tests.support.verdicts.kinds import GOOD, KINDS, MOSTLY_BROKEN
+from tests.support.verdicts.application_kinds import ALL_GOOD, KINDS
+from tests.support.verdicts.kinds import MOSTLY_BROKEN
 from tests.support.verdicts.run import WATCH, Run
 from tests.support.verdicts.sites import RATES
 
@@ -44,7 +45,7 @@ class Score(NamedTuple):
 def score(kind: str, rate: float, seed: int, released: "subprocess.Popen[str]") -> Score:
     run = Run(kind, rate, seed)
     is_reverted, second, evidence = run.watch()
-    if is_reverted and kind in GOOD:
+    if is_reverted and kind in ALL_GOOD:
         report_progress(f"false revert: {kind}, rate {rate:.3g}, seed {seed}, second {second}: {evidence.worst[:3]}")
     run.generate(WATCH)
     released_second = _ask(released, run)
@@ -83,7 +84,7 @@ def figures_of(scores: Sequence[Score]) -> dict[str, Any]:
 def results_of(scores: Sequence[Score]) -> dict[str, Any]:
     groups: dict[str, list[Score]] = {}
     for item in scores:
-        family = "good" if item.kind in GOOD else "mostly broken" if item.kind in MOSTLY_BROKEN else "partly broken"
+        family = "good" if item.kind in ALL_GOOD else "mostly broken" if item.kind in MOSTLY_BROKEN else "partly broken"
         for name in (item.kind, family, f"{family} at {60 * item.rate:.0f} a minute"):
             groups.setdefault(name, []).append(item)
     return {name: figures_of(group) for name, group in groups.items()}
@@ -91,7 +92,7 @@ def results_of(scores: Sequence[Score]) -> dict[str, Any]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seeds", type=int, default=100, help="releases of each kind at each rate")
+    parser.add_argument("--seeds", type=int, default=100, help="releases of each kind and rate; a tenth at the highest")
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--only", action="append", choices=KINDS)
     arguments = parser.parse_args()
@@ -100,7 +101,9 @@ def main() -> None:
         variables = os.environ | {"PYTHONPATH": str(unpack(RELEASE_0_5, Path(folder)))}
         command = [sys.executable, "-P", str(Path(__file__).with_name("verdicts_released.py"))]
         with subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as old:
-            scores = [score(*case, old) for case in product(arguments.only or KINDS, RATES, seeds)]
+            cases = product(arguments.only or KINDS, RATES, seeds)
+            # The highest rate takes longest, and chance matters least there.
+            scores = [score(kind, rate, seed, old) for kind, rate, seed in cases if rate < max(RATES) or seed % 10 == 0]
     publish("verdicts", results_of(scores))
 
 

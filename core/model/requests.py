@@ -36,7 +36,7 @@ class SampledRequest:
     """A checksum of the exact path and query."""
     source: int = 0
     target: int = 0
-    """For a redirected GET, checksums of its own and its new location, without the text of their queries."""
+    """For a GET with a response, checksums of its own location and of that to which it is redirected."""
     is_canary: bool = False
     """Known only with a task's response."""
 

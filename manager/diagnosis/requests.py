@@ -4,8 +4,10 @@ from core.model import Service, Task
 from core.model.requests import OUTCOME_TEXTS
 from core.model.routes import Route
 from core.model.traffic import RouteStatus
+from core.settings.labels import STACK
 from core.settings.routes import HTTPS
 from manager.queries.finding import Code, Finding, Severity
+from manager.queries.releases import releases_of
 from manager.queries.tasks import label_of
 from manager.state.store import View
 
@@ -16,6 +18,8 @@ def of_outlier(view: View, task: Task) -> Finding:
     message = f"{label_of(view, task)} fails or hangs on requests that the other tasks serve, so the routes avoid it"
     remedy = "it keeps running, and is tried again from time to time; to replace the service's tasks"
     command = f"pyswarm service update --force {task.service_name}"
+    if releases_of(view, stack := task.spec.service_labels.get(STACK, "")):
+        command = f"pyswarm stack restart {stack} {task.service_name}"
     return Finding(Code.OUTLIER, Severity.WARNING, message, remedy, task, command=command)
 
 
@@ -28,7 +32,8 @@ def of_failing_requests(service: Service, route: Route, url: str, status: RouteS
         count = f"{recent.server_errors} of {recent.requests}"
         if recent.server_errors >= recent.requests:
             count = f"all {recent.requests}"
-            if route.protocol != HTTPS:
+            has_worked = status.outage is not None and status.outage.requests_before > 0
+            if route.protocol != HTTPS and not has_worked:
                 remedy = f"if the port expects TLS, give the route `protocol: https`; else {remedy}"
         message = f"{count} requests to {url} have failed in the last minute"
     elif outage := status.outage:

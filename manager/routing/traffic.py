@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model import Service
+from core.model.requests import Regression
 from core.model.router_messages import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import is_router
@@ -51,6 +52,8 @@ class _RouteRow:
     """The counts of recent periods, each with its start time."""
     refusing: dict[tuple[str, bool], frozenset[str]] = field(default_factory=dict)
     """Maps (node id, is canary) to the task ids in the last report."""
+    outage: Regression | None = None
+    judged_at: int = 0
 
     def count(self, counts: RouteCounts, now: int) -> None:
         self.total += counts
@@ -58,6 +61,13 @@ class _RouteRow:
         if self.buckets and self.buckets[-1][0] == start:
             counts += self.buckets.pop()[1]
         self.buckets.append((start, counts))
+
+    def current_outage(self, log: RequestLog, now: int) -> Regression | None:
+        """Judge the requests at most once in a period, because this can take milliseconds."""
+        if abs(now - self.judged_at) >= _BUCKET:
+            self.outage = outage_of(log, now)
+            self.judged_at = now
+        return self.outage
 
     def since(self, time: int) -> RouteCounts:
         return sum((counts for start, counts in self.buckets if start + _BUCKET > time), RouteCounts())
@@ -147,7 +157,7 @@ class TrafficTable:
         outliers = tuple(sorted(service.current_outliers(now)))
         for key, row in service.routes.items():
             refusing = tuple(sorted(self._refusing(service_id, row)))
-            outage = outage_of(service.totals.logs[key], now)
+            outage = row.current_outage(service.totals.logs[key], now)
             recent = row.since(now - _RECENT)
             if refusing or outliers or outage or recent != RouteCounts():
                 yield RouteStatus(service_id, key, recent, refusing, row.since(now - _LATEST), outliers, outage)

@@ -1,5 +1,7 @@
 """Remembers how the requests of a route have ended with the versions that have passed."""
 
+from dataclasses import dataclass
+
 from core.clock import SECOND
 from core.model.requests import RequestOutcome, SampledRequest
 
@@ -8,51 +10,59 @@ PATIENCE = 3 * SECOND
 MAX_PATHS = 500
 _MAX_URLS = 2000
 _KEPT = 500
-_LATEST = (4, 20, 100)
-"""These numbers of the latest requests show what has broken shortly before."""
+_LATEST = (4, 20)
+"""These numbers of the latest seconds with requests show what has broken shortly before."""
 _SLOW = len(RequestOutcome)
 """Stands for a success after `PATIENCE`, as of a long poll."""
 _CODES = {
     RequestOutcome.SUCCESS: (RequestOutcome.SUCCESS, _SLOW),
     RequestOutcome.NO_RESPONSE: (RequestOutcome.NO_RESPONSE, _SLOW),
-    RequestOutcome.REDIRECT_LOOP: (RequestOutcome.REDIRECT,),
 }
 _NO_SUCCESS = bytes(set(RequestOutcome) - {RequestOutcome.SUCCESS})
 _WORKING = (RequestOutcome.SUCCESS, RequestOutcome.REDIRECT)
 
 
+@dataclass(slots=True)
 class Outcomes:
-    """The outcomes of the last requests, one byte for each."""
+    """The outcomes of the last requests, one byte for each. Instances do not change."""
 
-    __slots__ = ("_codes", "successes")
-
-    def __init__(self, codes: bytes = b"", successes: int = 0) -> None:
-        self._codes = codes
-        self.successes = successes
-        """Of all time, including redirects."""
+    codes: bytes = b""
+    successes: int = 0
+    """Of all time, including redirects."""
+    latest: bytes = b""
+    """Has only one request of each second, so that a burst of errors does not look like an outage."""
+    second: int = 0
 
     def __len__(self) -> int:
-        return len(self._codes)
+        return len(self.codes)
 
     def after(self, request: SampledRequest) -> "Outcomes":
         has_worked = request.outcome in _WORKING
-        code = _SLOW if has_worked and request.waited > PATIENCE else request.outcome
-        return Outcomes(self._codes[1 - _KEPT :] + bytes([code]), self.successes + has_worked)
+        code = bytes([_SLOW if has_worked and request.waited > PATIENCE else request.outcome])
+        second = max(self.second, request.started_at // SECOND)
+        latest = self.latest[1 - _LATEST[-1] :] + code if second > self.second else self.latest
+        return Outcomes(self.codes[1 - _KEPT :] + code, self.successes + has_worked, latest, second)
 
     def at_best(self) -> "Outcomes":
-        return Outcomes(self._codes.translate(None, _NO_SUCCESS), self.successes)
+        return Outcomes(self.codes.translate(None, _NO_SUCCESS), self.successes)
 
-    def count(self, outcome: RequestOutcome, last: int = _KEPT) -> int:
-        return sum(self._codes.count(code, -last) for code in _CODES.get(outcome, (outcome,)))
+    def count(self, outcome: RequestOutcome) -> int:
+        return _count(self.codes, outcome)
 
     def share(self, outcome: RequestOutcome) -> float:
         """Return the outcome's share of all requests, or of the latest ones if that is more. One alone says little."""
-        latest = ((self.count(outcome, last) - 1) / (last - 1) for last in _LATEST)
-        return max(self.count(outcome) / max(1, len(self)), *latest)
+        if not (total := self.count(outcome)):
+            return 0.0
+        return max(total / len(self), *((_count(self.latest[-last:], outcome) - 1) / (last - 1) for last in _LATEST))
+
+
+def _count(codes: bytes, outcome: RequestOutcome) -> int:
+    return sum(map(codes.count, _CODES.get(outcome, (outcome,))))
 
 
 class Baseline:
     def __init__(self) -> None:
+        self.all_paths = Outcomes()
         self.route = Outcomes()
         """Of the paths that have ever worked. Until one has, of all."""
         self.paths: dict[str, Outcomes] = {}
@@ -62,6 +72,7 @@ class Baseline:
 
     def copy(self) -> "Baseline":
         copy = Baseline()
+        copy.all_paths = self.all_paths
         copy.route = self.route
         copy.paths = dict(self.paths)
         copy._urls = dict(self._urls)
@@ -72,6 +83,7 @@ class Baseline:
         self.paths = {path: outcomes.at_best() for path, outcomes in self.paths.items()}
 
     def add(self, request: SampledRequest) -> None:
+        self.all_paths = self.all_paths.after(request)
         if request.path:
             self.paths[request.path] = self.paths.pop(request.path, _NONE).after(request)
         if self.has_worked(request.path) or not self.route.successes:
@@ -87,6 +99,11 @@ class Baseline:
     def of(self, path: str) -> Outcomes:
         """Return the outcomes of a path. A request without a path is compared with the whole route."""
         return self.paths.get(path, _NONE) if path else self.route
+
+    def usual_share(self, path: str, outcome: RequestOutcome, after_redirect: bool) -> float:
+        """Return how often the path had the outcome. Where its earlier redirects have led is unknown."""
+        outcomes = self.of(path)
+        return min(1.0, outcomes.share(outcome) + after_redirect * outcomes.share(RequestOutcome.REDIRECT))
 
     def has_worked(self, path: str) -> bool:
         return not path or self.of(path).successes > 0

@@ -48,6 +48,7 @@ def _regressions(
         failed = count_failed(results)
         if not (baseline.has_worked(path) or outcome in _NEVER_INTENDED):
             continue
-        is_new = fewest <= failed == len(results) and not before.count(outcome)
-        if is_new or significance(failed, len(results), before.share(outcome)) >= _LEAST_SIGNIFICANCE:
+        usual = baseline.usual_share(path, outcome, any(item.has_failed and item.request.target for item in results))
+        is_new = fewest <= failed == len(results) and not usual
+        if is_new or significance(failed, len(results), usual) >= _LEAST_SIGNIFICANCE:
             yield Regression(route_key, path, outcome, failed, len(results), before.count(outcome), len(before))

@@ -21,11 +21,11 @@ def results_of(requests: Sequence[SampledRequest], outcome: RequestOutcome, now:
     """Return whether each request has the outcome, where this is known. Return no results if none has it."""
     if outcome is RequestOutcome.NO_RESPONSE:
         known = [request for request in requests if request.started_at + PATIENCE <= now]
-        failed = _hanging(requests)
+        failed = _hanging(requests, now)
     else:
         known = [request for request in requests if request.outcome is not RequestOutcome.NO_RESPONSE]
         is_loop = outcome is RequestOutcome.REDIRECT_LOOP
-        failed = _endless_redirects(known) if is_loop else {item.id for item in known if item.outcome is outcome}
+        failed = _endless_redirects(known) if is_loop else _ending_with(known, outcome)
     if not any(request.id in failed for request in known):
         return []
     return [Result(request, request.id in failed) for request in known]
@@ -42,22 +42,38 @@ def by_path(results: Iterable[Result]) -> dict[str, list[Result]]:
     return found
 
 
-def _hanging(requests: Sequence[SampledRequest]) -> set[int]:
-    """Return the ids of the requests whose path has given no response since. Others are slow, or were abandoned."""
+def _hanging(requests: Sequence[SampledRequest], now: int) -> set[int]:
+    """Return the ids of the requests whose path has given no response since, for twice as long as its responses take.
+
+    The others are slow, or were abandoned.
+    """
     unanswered = [request for request in requests if request.outcome is RequestOutcome.NO_RESPONSE]
     answered_at = {request.path: 0 for request in unanswered}
+    longest_wait = dict(answered_at)
     for request in requests:
         if request.path in answered_at and request.outcome not in _SIGNS_OF_A_HANG:
             answered_at[request.path] = max(answered_at[request.path], request.started_at + request.waited)
-    return {request.id for request in unanswered if request.started_at >= answered_at[request.path]}
+            longest_wait[request.path] = max(longest_wait[request.path], request.waited)
+    overdue = (request for request in unanswered if now >= answered_at[request.path] + 2 * longest_wait[request.path])
+    return {request.id for request in overdue if request.started_at >= answered_at[request.path]}
+
+
+def _ending_with(requests: Sequence[SampledRequest], outcome: RequestOutcome) -> set[int]:
+    """Return the ids of the requests with this outcome, and of the redirects to a location that gives no other."""
+    locations = {request.source for request in requests if request.outcome is outcome and request.source}
+    if locations:
+        locations -= {request.source for request in requests if request.outcome is not outcome}
+    return {request.id for request in requests if request.outcome is outcome or request.target in locations}
 
 
 def _endless_redirects(requests: Sequence[SampledRequest]) -> set[int]:
     """Return the ids of the redirects after which only further redirects follow."""
     # A page may set a cookie, and redirect to itself once. So only those count that no other response follows.
     ended_at = {item.path: item.started_at for item in requests if item.outcome is not RequestOutcome.REDIRECT}
-    redirects = [item for item in requests if item.source and item.started_at > ended_at.get(item.path, 0)]
-    targets = {request.source: request.target for request in redirects}
+    redirects = [item for item in requests if item.target and item.started_at > ended_at.get(item.path, 0)]
+    targets: dict[int, set[int]] = {request.source: set() for request in redirects}
+    for request in redirects:
+        targets[request.source].add(request.target)
     for _ in range(_MAX_REDIRECTS):
-        targets = {source: target for source, target in targets.items() if target in targets}
+        targets = {source: found for source, found in targets.items() if found <= targets.keys()}
     return {request.id for request in redirects if request.source in targets}

@@ -4,16 +4,17 @@ All rules have one form: failures must be too many for chance, must have lasted 
 The more likely an innocent explanation is, the longer is the time.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from functools import cache
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from statistics import fmean
 from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model.requests import Regression, RequestOutcome, SampledRequest
 from core.significance import significance
+from manager.verdict import groups
 from manager.verdict.baseline import Baseline
-from manager.verdict.failures import Result, by_path, count_failed, results_of
+from manager.verdict.failures import Result, count_failed, results_of
+from manager.verdict.groups import Group
 
 _LEAST_SIGNIFICANCE = 12
 """Chance reaches this in fewer than one of 100,000 comparisons. A watch makes many."""
@@ -25,64 +26,10 @@ _ENOUGH_SUCCESSES = 6
 """From this number on, only significant failures prolong a watch."""
 _UNSEEN_REQUESTS = 5
 """A short baseline says little, so it counts as if one of so many further requests had failed."""
-_MOST_PATHS = 0.6
-_MAIN_PATH = 0.9
-_FEWEST_PATHS = 3
-"""A site is lost with most of its requested paths, if they are so many, or have had nearly all of its requests."""
+_WELL_KNOWN = 20
+"""A path with so many earlier requests will probably get more soon."""
 _LATER_PART = 0.2
 """So many of a rule's fewest failures must be in the later half of their time. A burst and a stray one have fewer."""
-
-
-class Group(NamedTuple):
-    """Requests that are judged together. The path is empty if they may have different ones."""
-
-    results: Sequence[Result]
-    path: str = ""
-
-
-def _working_paths(results: Sequence[Result], baseline: Baseline) -> Iterator[Group]:
-    """Yield the requests to paths that have worked. A URL that never has, such as a broken record, counts once."""
-    failed_urls = set()
-    found = []
-    for result in results:
-        request, has_failed = result
-        if baseline.has_worked(request.path) and request.url not in failed_urls:
-            found.append(result)
-            if has_failed and not baseline.has_url_worked(request):
-                failed_urls.add(request.url)
-    yield Group(found)
-
-
-def _each_working_path(results: Sequence[Result], baseline: Baseline) -> Iterator[Group]:
-    (working,) = _working_paths(results, baseline)
-    return (Group(own, path) for path, own in by_path(working.results).items() if path)
-
-
-def _all_paths(results: Sequence[Result], baseline: Baseline) -> Iterator[Group]:
-    yield Group(results)
-
-
-def _unknown_site(results: Sequence[Result], baseline: Baseline) -> Iterator[Group]:
-    """Yield all requests if no path is known, as on a new leader."""
-    if not any(outcomes.successes for outcomes in baseline.paths.values()):
-        yield Group(results)
-
-
-def _whole_site(results: Sequence[Result], baseline: Baseline) -> Iterator[Group]:
-    """Yield the requests to working paths if nearly none works any more. Removing some pages is ordinary."""
-    lost = set()
-    kept = set()
-    for path, own in by_path(results).items():
-        if not own[-1].has_failed:
-            kept.add(path)
-        elif path and baseline.has_worked(path) and baseline.of(path).share(RequestOutcome.CLIENT_ERROR) < 1 / 2:
-            lost.add(path)
-    if len(lost) <= _MOST_PATHS * len(lost | kept):
-        return
-    successes = {path: outcomes.successes for path, outcomes in baseline.paths.items()}
-    is_main = sum(successes[path] for path in lost) >= _MAIN_PATH * sum(successes.values())
-    if is_main or len(lost) >= _FEWEST_PATHS:
-        yield Group([result for result in results if result.request.path in lost])
 
 
 class Rule(NamedTuple):
@@ -95,19 +42,20 @@ class Rule(NamedTuple):
 
 
 RULES = (
-    Rule(RequestOutcome.SERVER_ERROR, _working_paths, share=0.5, fewest=10, seconds=3),
-    Rule(RequestOutcome.SERVER_ERROR, _working_paths, share=0.7, fewest=4, seconds=15),
-    Rule(RequestOutcome.SERVER_ERROR, _working_paths, share=0.05, fewest=10, seconds=10),
-    Rule(RequestOutcome.SERVER_ERROR, _each_working_path, share=0.7, fewest=6, seconds=8),
-    Rule(RequestOutcome.SERVER_ERROR, _unknown_site, share=0.5, fewest=10, seconds=3),
-    Rule(RequestOutcome.SERVER_ERROR, _all_paths, share=0.1, fewest=20, seconds=30),
-    Rule(RequestOutcome.REDIRECT_LOOP, _working_paths, share=0.5, fewest=4, seconds=3),
-    Rule(RequestOutcome.REDIRECT_LOOP, _each_working_path, share=0.7, fewest=6, seconds=8),
-    Rule(RequestOutcome.REDIRECT_LOOP, _unknown_site, share=0.7, fewest=10, seconds=15),
-    Rule(RequestOutcome.NO_RESPONSE, _working_paths, share=0.4, fewest=5, seconds=15),
-    Rule(RequestOutcome.NO_RESPONSE, _each_working_path, share=0.7, fewest=6, seconds=35),
-    Rule(RequestOutcome.NO_RESPONSE, _all_paths, share=0.5, fewest=10, seconds=65),
-    Rule(RequestOutcome.CLIENT_ERROR, _whole_site, share=0.7, fewest=6, seconds=5),
+    Rule(RequestOutcome.SERVER_ERROR, groups.working_paths, share=0.5, fewest=10, seconds=3),
+    Rule(RequestOutcome.SERVER_ERROR, groups.working_paths, share=0.7, fewest=4, seconds=15),
+    Rule(RequestOutcome.SERVER_ERROR, groups.working_paths, share=0.05, fewest=10, seconds=10),
+    Rule(RequestOutcome.SERVER_ERROR, groups.each_working_path, share=0.7, fewest=6, seconds=15),
+    Rule(RequestOutcome.SERVER_ERROR, groups.unknown_site, share=0.5, fewest=10, seconds=3),
+    Rule(RequestOutcome.SERVER_ERROR, groups.all_paths, share=0.05, fewest=20, seconds=20),
+    Rule(RequestOutcome.REDIRECT_LOOP, groups.working_paths, share=0.5, fewest=4, seconds=3),
+    Rule(RequestOutcome.REDIRECT_LOOP, groups.each_working_path, share=0.7, fewest=6, seconds=15),
+    Rule(RequestOutcome.REDIRECT_LOOP, groups.unknown_site, share=0.7, fewest=10, seconds=15),
+    Rule(RequestOutcome.NO_RESPONSE, groups.several_paths, share=0.4, fewest=5, seconds=15),
+    Rule(RequestOutcome.NO_RESPONSE, groups.working_paths, share=0.4, fewest=5, seconds=35),
+    Rule(RequestOutcome.NO_RESPONSE, groups.each_working_path, share=0.7, fewest=6, seconds=35),
+    Rule(RequestOutcome.NO_RESPONSE, groups.all_paths, share=0.5, fewest=10, seconds=65),
+    Rule(RequestOutcome.CLIENT_ERROR, groups.whole_site, share=0.7, fewest=6, seconds=5),
 )
 _OUTCOMES = {rule.outcome for rule in RULES}
 
@@ -124,7 +72,7 @@ class Judgement(NamedTuple):
 def judge(requests: Sequence[SampledRequest], baseline: Baseline, now: int) -> Judgement:
     """Compare the requests, which are sorted by their starts, with the baseline."""
     results = {outcome: results_of(requests, outcome, now) for outcome in _OUTCOMES}
-    usual = {outcome: _usual_shares(baseline, outcome) for outcome in _OUTCOMES}
+    usual = {outcome: _usual_shares(baseline, outcome, results[outcome]) for outcome in _OUTCOMES}
     is_doubtful = False
     for rule in RULES:
         if not results[rule.outcome]:
@@ -153,12 +101,12 @@ def _few_mostly_fail(requests: Sequence[SampledRequest], failed: set[int], basel
     return bool(times) and 2 * len(times) > successes and now < times[-1] + _SUSPICION_TIME
 
 
-def _apply(rule: Rule, group: Group, usual: Callable[[str], float], baseline: Baseline, now: int) -> Judgement:
+def _apply(rule: Rule, group: Group, usual: Mapping[str, float], baseline: Baseline, now: int) -> Judgement:
     if not count_failed(group.results):
         return Judgement()
 
     def excess(result: Result) -> float:
-        expected = usual(result.request.path)
+        expected = usual[result.request.path]
         return result.has_failed - expected - rule.share * (1 - expected)
 
     results = _since_onset(group.results, excess)
@@ -169,19 +117,29 @@ def _apply(rule: Rule, group: Group, usual: Callable[[str], float], baseline: Ba
     later = [result for result in results if result.request.started_at >= middle]
     if sum(map(excess, later)) <= 0 or count_failed(later) < _LATER_PART * min(len(times), rule.fewest):
         return Judgement()
-    found = significance(len(times), len(results), fmean(usual(result.request.path) for result in results))
+    found = significance(len(times), len(results), fmean(usual[result.request.path] for result in results))
     lasted = times[-1] - times[0]
     if found >= _LEAST_SIGNIFICANCE and len(times) >= rule.fewest and lasted >= rule.seconds * SECOND:
         before = baseline.of(group.path)
         counts = (len(times), len(results), before.count(rule.outcome), len(before))
         return Judgement(Regression("", group.path, rule.outcome, *counts), lasted, is_doubtful=True)
-    return Judgement(is_doubtful=found >= _SUSPICIOUS and now < times[-1] + _SUSPICION_TIME)
+    is_suspicious = found >= _SUSPICIOUS or _is_first_failure(rule.outcome, group, baseline)
+    return Judgement(is_doubtful=is_suspicious and now < times[-1] + _SUSPICION_TIME)
 
 
-def _usual_shares(baseline: Baseline, outcome: RequestOutcome) -> Callable[[str], float]:
+def _is_first_failure(outcome: RequestOutcome, group: Group, baseline: Baseline) -> bool:
+    """Return whether a well-known path has only failed, on a route that never has. A client may leave at any time."""
+    if not group.path or outcome is RequestOutcome.NO_RESPONSE or baseline.route.count(outcome):
+        return False
+    return len(baseline.of(group.path)) >= _WELL_KNOWN and count_failed(group.results) == len(group.results)
+
+
+def _usual_shares(baseline: Baseline, outcome: RequestOutcome, results: Sequence[Result]) -> Mapping[str, float]:
     """Return how often each path would have the outcome anyway. It may have had no request since the site broke."""
     least = max(baseline.route.share(outcome), 1 / (len(baseline.route) + _UNSEEN_REQUESTS))
-    return cache(lambda path: max(least, baseline.of(path).share(outcome)))
+    redirected = {request.path for request, has_failed in results if has_failed and request.target}
+    paths = {result.request.path for result in results}
+    return {path: max(least, baseline.usual_share(path, outcome, path in redirected)) for path in paths}
 
 
 def _since_onset(results: Sequence[Result], excess: Callable[[Result], float]) -> Sequence[Result]:

@@ -18,7 +18,9 @@ def outage_of(log: RequestLog, now: int) -> Regression | None:
     """Judge the route against its successes alone, because an outage does not become usual by lasting."""
     settled = (request for request in log.newest_first() if request.started_at + PATIENCE <= now)
     latest = [request.outcome for request in islice(settled, _LATEST) if request.started_at > now - _RECENT]
-    if 4 * latest.count(RequestOutcome.SUCCESS) >= 3 * len(latest):
+    successes = latest.count(RequestOutcome.SUCCESS) + latest.count(RequestOutcome.DENIED)
+    successes += min(successes // 2, latest.count(RequestOutcome.REDIRECT))  # more redirects may be a loop
+    if 4 * successes >= 3 * len(latest):
         return None
     baseline = log.baseline(now)
     baseline.forget_failures()

@@ -6,6 +6,7 @@ from functools import partial
 from sys import intern, maxsize
 from weakref import WeakValueDictionary
 
+from core.clock import SECOND
 from core.model import Service
 from core.model.requests import LONGEST_PATH, RequestOutcome, SampledRequest
 from core.model.router_messages import RouterTraffic
@@ -17,6 +18,8 @@ from manager.state.store import View
 from manager.verdict.request_log import RequestLog, from_sums
 
 _MAX_PER_REPORT = 1000
+_SWITCH_BACK = 10 * SECOND
+"""For so long (ns) after a revert, routers and connection pools may still reach its version."""
 
 
 class RouteLogs:
@@ -61,5 +64,6 @@ def _unproved_periods(view: View, stack: str) -> list[range]:
         if release.state in ACTIVE:
             periods.append(range(release.meta.created_at, maxsize))
         elif release.state in (State.REVERTED, State.SUPERSEDED):
-            periods.append(range(release.meta.created_at, release.ended_at or release.meta.updated_at))
+            ended_at = release.ended_at or release.meta.updated_at
+            periods.append(range(release.meta.created_at, ended_at + _SWITCH_BACK))
     return periods

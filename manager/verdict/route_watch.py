@@ -65,7 +65,7 @@ class RouteWatch:
         """Return how many of all requests have the outcome."""
         requests = self._log.since(self._begins_at)
         failed = count_failed(results_of(requests, outcome, now))
-        before = self._baseline.route
+        before = self._baseline.all_paths
         return Regression("", "", outcome, failed, len(requests), before.count(outcome), len(before))
 
     def _judge_since(self, time: int, now: int) -> Judgement:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice, takewhile, zip_longest
 
 from core.clock import MILLISECOND, SECOND
-from core.http_requests import outcome_of, path_pattern, redirect_of
+from core.http_requests import locations_of, outcome_of, path_pattern
 from core.model.requests import SAMPLE_RATE, RequestOutcome, SampledRequest
 
 _KEY_LENGTH = 256
@@ -138,7 +138,8 @@ def _with_response(item: Sampled, row: re.Match[str]) -> Sampled:
     outcome = outcome_of(int(row["status"]), int(row["grpc"] or 0))
     waited = max(0, int(row["time"]) * MILLISECOND - item.request.started_at)
     request = replace(item.request, outcome=outcome, waited=waited)
-    if outcome is RequestOutcome.REDIRECT and len(item.location) <= _LONGEST_LOCATION:
-        source, target = redirect_of(item.method, item.location, row["location"])
+    if len(item.location) <= _LONGEST_LOCATION:
+        location = row["location"] if outcome is RequestOutcome.REDIRECT else ""
+        source, target = locations_of(item.method, item.location, location)
         request = replace(request, source=source, target=target)
     return replace(item, request=request, server=row["server"])

@@ -69,7 +69,7 @@ class Watches:
         """Store what the stack's routes have served before the release, unless that is done. Return the release."""
         if release.watch is None or release.watch.has_counts or not _judges_routes(tx, release):
             return release
-        routes = [log.baseline(now).route for log in self._logs(services_of(tx, release.stack)).values()]
+        routes = [log.baseline(now).all_paths for log in self._logs(services_of(tx, release.stack)).values()]
         errors = round(sum(len(route) * route.share(RequestOutcome.SERVER_ERROR) for route in routes))
         watch = replace(release.watch, requests_before=sum(map(len, routes)), errors_before=errors, has_counts=True)
         self._stacks[release.stack] = _StackWatch(release.id, has_baselines=True)

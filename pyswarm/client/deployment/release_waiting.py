@@ -24,7 +24,7 @@ from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import causes_in, findings_of, lines_of
 from pyswarm.client.texts.releases import backup_progress, cause_of, changed_services, ending, progress_of
-from pyswarm.client.texts.watch import evidence_block, live_note
+from pyswarm.client.texts.watch import evidence_block, live_note, warning_about
 from pyswarm.common import api
 
 _ENDED_BY_USERS = (Cause.CANCELLED, Cause.SUPERSEDED, Cause.CHANGED)
@@ -88,12 +88,18 @@ class ReleaseWait:
             self._has_ended = True
             if "Cause" in release:
                 raise ReleaseFailed(release, self._errors_after_revert(release))
-            if evidence := release.get("Evidence"):
-                report = self._reporter.warn if evidence["WorsePaths"] else self._reporter.status
-                report(evidence_block(release))
+            self._report_evidence(release)
         names = list(dict.fromkeys([*changed, *others]))
         unchanged = set(others) - set(changed) if release else ()
         self._report_outcome(release, names, unchanged)
+
+    def _report_evidence(self, release: api.Release) -> None:
+        if "Evidence" not in release:
+            return
+        if warning := warning_about(release, self._options.accept_errors):
+            self._reporter.warn(f"{evidence_block(release)}\n{warning}")
+        else:
+            self._reporter.status(evidence_block(release))
 
     def _report_outcome(self, release: api.Release | None, names: Sequence[str], unchanged: Collection[str]) -> None:
         """Report the stack's findings. Under `safe`, report the release's success only if they have no error."""

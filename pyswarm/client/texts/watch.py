@@ -39,6 +39,20 @@ def evidence_block(release: api.Release) -> str:
     return f"Watch of release {release['Number']}: " + "\n    ".join(evidence_lines(release))
 
 
+def warning_about(release: api.Release, is_accepted: bool) -> str:
+    """Return why a release was kept although requests have failed; empty if it has only added redirects or a login."""
+    outcomes = {item["Outcome"] for item in release["Evidence"]["Worst"]} - {"redirect", "denied"}
+    if not outcomes:
+        return ""
+    if is_accepted:
+        reason = "of --accept-errors"
+    elif outcomes == {"client_error"}:
+        reason = "it may have removed these pages on purpose"
+    else:
+        reason = "these failures were too few or too brief to prove it broken"
+    return f"WARNING: release {release['Number']} is kept because {reason}. Check these paths"
+
+
 def _line_of(item: api.WorsePath) -> str:
     now = f"{item['Failed']} of {item['Requests']} {_OUTCOMES.get(item['Outcome'], 'failed')}"
     before = f"{item['FailedBefore']} of {item['RequestsBefore']} before"

@@ -166,7 +166,7 @@ def test_crawler_on_a_page_that_was_always_broken_reverts_nothing(shop: Shop):
 def test_accepted_release_that_hangs_is_a_finding(shop: Shop):
     shop.deploy({"web": web("v1")})
     with visits(partial(get, shop)):
-        assert "got no response" in shop.deploy({"web": web("v2", "hang")}, "--accept-errors")
+        assert "is kept because of --accept-errors" in shop.deploy({"web": web("v2", "hang")}, "--accept-errors")
         wait_for_finding(shop.cluster, "got no response")
         shop.run("rollback", "shop")
 

@@ -16,7 +16,7 @@ class Change(NamedTuple):
 Kind = Callable[[Site], Change]
 
 
-def _gives(response: Response, where: Callable[[str], bool] = bool) -> Kind:
+def gives(response: Response, where: Callable[[str], bool] = bool) -> Kind:
     return lambda site: Change(lambda path, at: response if where(path) else site.respond(path, at))
 
 
@@ -39,7 +39,7 @@ def _moves_a_page(site: Site) -> Change:
 
 def _removes_a_page(site: Site) -> Change:
     page = site.rng.choice(site.pages[:5]).removesuffix("ID")
-    return _gives(Response(404), lambda path: path.rstrip("0123456789") == page)(site)
+    return gives(Response(404), lambda path: path.rstrip("0123456789") == page)(site)
 
 
 def _adds_a_login(site: Site) -> Change:
@@ -83,18 +83,18 @@ def _meets_a_crawler(site: Site) -> Change:
 
 
 MOSTLY_BROKEN: dict[str, Kind] = {
-    "500 everywhere": _gives(Response(500)),
-    "404 everywhere": _gives(Response(404)),
+    "500 everywhere": gives(Response(500)),
+    "404 everywhere": gives(Response(404)),
     "endless redirects": _redirects_to_itself,
-    "gRPC errors": _gives(Response(grpc_status=2)),
-    "hangs except on the front page": _gives(HANG, lambda path: path != "/"),
+    "gRPC errors": gives(Response(grpc_status=2)),
+    "hangs except on the front page": gives(HANG, lambda path: path != "/"),
 }
 PARTLY_BROKEN: dict[str, Kind] = {
     "500 for a fifth": _fails_sometimes,
-    "500 on one path": _gives(Response(500), _is_orders),
-    "endless redirect on one path": _gives(Response(302, location="/orders"), _is_orders),
-    "gRPC errors on one path": _gives(Response(grpc_status=13), _is_orders),
-    "hangs on one path": _gives(HANG, _is_orders),
+    "500 on one path": gives(Response(500), _is_orders),
+    "endless redirect on one path": gives(Response(302, location="/orders"), _is_orders),
+    "gRPC errors on one path": gives(Response(grpc_status=13), _is_orders),
+    "hangs on one path": gives(HANG, _is_orders),
 }
 GOOD: dict[str, Kind] = {
     "changes nothing": lambda site: Change(site.respond),
@@ -105,4 +105,3 @@ GOOD: dict[str, Kind] = {
     "repairs the site": _repairs,
     "meets a crawler": _meets_a_crawler,
 }
-KINDS = MOSTLY_BROKEN | PARTLY_BROKEN | GOOD

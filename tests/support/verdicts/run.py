@@ -1,5 +1,6 @@
 """Reports generated traffic as a router would, once a second, and runs the watch of a release on it."""
 
+from bisect import bisect
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
@@ -10,11 +11,11 @@ from typing import NamedTuple
 from zlib import crc32
 
 from core.clock import SECOND
-from core.http_requests import outcome_of, path_pattern, redirect_of
+from core.http_requests import locations_of, outcome_of, path_pattern
 from core.model.requests import SAMPLE_RATE, Evidence, SampledRequest
 from manager.verdict.request_log import RequestLog
 from manager.verdict.route_watch import Excuses, RouteWatch
-from tests.support.verdicts.kinds import KINDS
+from tests.support.verdicts.application_kinds import KINDS
 from tests.support.verdicts.sites import Response, Site, Version, Visit
 
 WATCH = 20
@@ -45,6 +46,7 @@ class Run:
     def __init__(self, kind: str, rate: float, seed: int) -> None:
         self._site = Site(Random(f"{kind} {rate} {seed}"), rate)
         self._change = KINDS[kind](self._site)
+        self._extra = sorted(self._change.extra_visits)
         self._ids = count()
         self._reports: defaultdict[int, list[SampledRequest]] = defaultdict(list)
         self._until = -self._site.history
@@ -73,7 +75,7 @@ class Run:
     def generate(self, until: int) -> None:
         """Extend the traffic to this second."""
         begin, self._until = self._until, max(self._until, until)
-        extra = [visit for visit in self._change.extra_visits if begin <= visit.at < until]
+        extra = self._extra[bisect(self._extra, (begin,)) : bisect(self._extra, (until,))]
         version = self._change.new if until > 0 else self._change.old or self._site.respond
         exchanges = []
         for visit in sorted([*self._site.visits(begin, until), *extra]):
@@ -94,7 +96,7 @@ class Run:
         if exchange.reported_at > ceil(visit.at) or not exchange.is_answered:
             self._reports[ceil(visit.at)].append(request)
         if exchange.is_answered:
-            source, target = redirect_of("GET", f"https://shop.test{visit.path}", response.location)
+            source, target = locations_of("GET", f"https://shop.test{visit.path}", response.location)
             outcome = outcome_of(response.status, response.grpc_status)
             answered = replace(
                 request, outcome=outcome, waited=int(response.seconds * SECOND), source=source, target=target

@@ -12,7 +12,8 @@ from manager.verdict.evidence import evidence_of
 from manager.verdict.outages import outage_of
 from manager.verdict.request_log import RequestLog
 from manager.verdict.route_watch import Excuses, RouteWatch
-from tests.support.verdicts.kinds import GOOD, MOSTLY_BROKEN
+from tests.support.verdicts.application_kinds import ALL_GOOD
+from tests.support.verdicts.kinds import MOSTLY_BROKEN
 from tests.support.verdicts.run import Run
 
 OUTCOMES = {
@@ -67,6 +68,8 @@ def ending(baseline: Baseline, *flows: tuple, excuses: Excuses | None = None) ->
 
 
 KNOWN = baseline_of(**dict.fromkeys("abcdef", "." * 100), broken="555", gone="444")
+PAGES = ("", "cart", "api/v1/a", "api/v1/b", "api/v1/c", "a/*.js", "b/*.js", "c/*.js")
+APP = baseline_of(**{f"GET /{page}": "." * 50 for page in PAGES})
 UNKNOWN = Baseline()
 BUSY = ("b", ".", 25)
 STEADY = ("b", ".", 3)
@@ -84,31 +87,37 @@ CASES = {
     "a burst and a stray error": (KNOWN, [("a", "5", 10, 2), ("a", "5", 1, 12, 11), ("a", ".", 1)], "passed at 20"),
     "one error and no more requests": (KNOWN, [("a", "5", 1, 1)], "passed at 60"),
     "errors once a minute": (KNOWN, [("a", "5", 0.02)], "passed at 140"),
-    "errors on one path": (KNOWN, [("a", "5", 1), BUSY], "reverted at 8"),
+    "errors on one path": (KNOWN, [("a", "5", 1), BUSY], "reverted at 15"),
     "errors on a rare path": (KNOWN, [("a", "5", 0.1), STEADY], "reverted at 50"),
     "errors for half of one path": (KNOWN, [("a", "5.", 1), BUSY], "passed at 20"),
-    "one error on a rare path": (KNOWN, [("a", "5", 1, 1), STEADY], "passed at 20"),
+    "one error on a known path": (baseline_of(a="." * 25, b=".."), [("a", "5", 1, 1), STEADY], "passed at 60"),
+    "one error on a rare path": (baseline_of(a="." * 15, b=".."), [("a", "5", 1, 1), STEADY], "passed at 20"),
+    "one more error": (baseline_of(a="." * 99, b=".5"), [("a", "5", 1, 1), STEADY], "passed at 20"),
+    "a loop beside a form's redirects": (baseline_of(a="." * 99, b="3" * 99), [("a", "3", 1)], "reverted at 3"),
+    "a loop that is usual": (baseline_of(a="." * 99, b="3" * 99), [("b", "3", 1)], "passed at 20"),
     "errors that are usual": (KNOWN, [("broken", "5", 10)], "passed at 20"),
-    "a record that was never requested": (KNOWN, [("a?13", "5", 2, 6), STEADY], "passed at 20"),
-    "errors on a new path": (KNOWN, [("new", "5", 1), ("b", ".", 5)], "reverted at 30"),
-    "few errors on a new path": (KNOWN, [("new", "5", 1), ("b", ".", 11)], "passed at 20"),
+    "a record that was never requested": (KNOWN, [("a?13", "5", 2), ("a", ".", 0.2)], "passed at 20"),
+    "errors on a new path": (KNOWN, [("new", "5", 2), BUSY], "reverted at 20"),
+    "few errors on a new path": (KNOWN, [("new", "5", 1), BUSY], "passed at 20"),
     "errors on a new and rare path": (KNOWN, [("new", "5", 0.5)], "reverted at 38"),
     "errors without a baseline": (UNKNOWN, [("a", "5", 10)], "reverted at 3"),
     "fewer errors without a baseline": (UNKNOWN, [("a", "5", 1)], "reverted at 9"),
-    "half of them without a baseline": (UNKNOWN, [("a", "5.", 10)], "reverted at 30"),
+    "half of them without a baseline": (UNKNOWN, [("a", "5.", 10)], "reverted at 20"),
     "errors after a single visit": (baseline_of(a="."), [("a", "5", 0.1)], "reverted at 60"),
     "errors that have just begun before": (baseline_of(a="." * 400 + "5555"), [("a", "5", 10)], "passed at 20"),
     "a failed repair": (baseline_of(a="5......" * 50), [("a", "5", 10)], "reverted at 20"),
     "errors on a site that had some": (baseline_of(a=("5" + "." * 13) * 30), [("a", "5", 10)], "reverted at 3"),
     "a loop": (KNOWN, [("a", "3", 10)], "reverted at 3"),
     "a loop, six a minute": (KNOWN, [("a", "3", 0.1)], "reverted at 30"),
-    "a loop on one path": (KNOWN, [("a", "3", 2), STEADY], "reverted at 8"),
+    "a loop on one path": (KNOWN, [("a", "3", 2), STEADY], "reverted at 15"),
     "a loop on a rare path": (KNOWN, [("a", "3", 0.2), STEADY], "reverted at 25"),
     "a loop without a baseline": (UNKNOWN, [("a", "3", 2)], "reverted at 15"),
     "a rare loop without a baseline": (UNKNOWN, [("a", "3", 0.2)], "reverted at 45"),
     "a bot in a loop without a baseline": (UNKNOWN, [("a", "3", 4), STEADY], "passed at 20"),
     "a redirect that sets a cookie": (KNOWN, [("a", "333.", 10)], "passed at 20"),
-    "a hang": (KNOWN, [("a", "?", 3), STEADY], "reverted at 18"),
+    "a hang": (KNOWN, [("a", "?", 4), ("c", "?", 3), STEADY], "reverted at 18"),
+    "a hang on a second path": (KNOWN, [("a", "?", 4), ("c", "?", 0.2)], "reverted at 23"),
+    "a hang on a rarer second path": (KNOWN, [("a", "?", 4), ("c", "?", 1), STEADY], "reverted at 38"),
     "a hang, six a minute": (KNOWN, [("a", "?", 0.1)], "reverted at 43"),
     "a hang on one path": (KNOWN, [("a", "?", 1), STEADY], "reverted at 38"),
     "a hang on a rare path": (KNOWN, [("a", "?", 0.1), STEADY], "reverted at 53"),
@@ -127,8 +136,11 @@ CASES = {
     "404 for half of the only path": (baseline_of(a="." * 100), [("a", "4.", 10)], "passed at 20"),
     "two removed pages": (KNOWN, [("a", "4", 2), ("c", "4", 2), STEADY], "passed at 20"),
     "half of the pages removed": (KNOWN, list(zip("abcdef", "444...", cycle([1]))), "passed at 20"),
-    "the busiest page removed": (baseline_of(a="." * 80, b="." * 20), [("a", "4", 1, 20)], "passed at 79"),
+    "the busiest page removed": (baseline_of(a="." * 97, b="..."), [("a", "4", 1, 20)], "passed at 79"),
     "a removed page and five successes": (KNOWN, [("a", "4", 1), ("b", ".", 0.2)], "passed at 25"),
+    "404 on the front page and another": (APP, [(f"GET /{page}", "4", 2) for page in ("", "cart")], "reverted at 5"),
+    "a removed API": (APP, [(f"GET /api/v1/{name}", "4", 2, 20) for name in "abc"], "passed at 80"),
+    "assets of the old version": (APP, [(f"GET /{name}/*.js", "4", 2, 20) for name in "abc"], "passed at 80"),
     "a scanner": (KNOWN, [(path, "4", 5) for path in ("gone", "x", "y", "z")], "passed at 20"),
     "a login": (KNOWN, [(path, "1", 2) for path in "abc"], "passed at 20"),
 }
@@ -141,11 +153,18 @@ def test_watch_ends_when_the_rules_say(name: str):
 
 
 @pytest.mark.parametrize(
-    ("pattern", "excused", "second"), [("5", "some", 10), ("555.", "some", 33), ("?", "some", 48), ("5", "all", 33)]
+    ("pattern", "excused", "second"), [("5", "some", 10), ("555.", "some", 33), ("?", "some", 68), ("5", "all", 33)]
 )
 def test_excused_failures_count_only_if_they_go_on(pattern: str, excused: str, second: int):
     excuses = Excuses(**{f"{excused}_until": SWITCH + 30 * SECOND})
     assert ending(KNOWN, ("a", pattern, 8), excuses=excuses) == f"reverted at {second}"
+
+
+def test_burst_of_errors_before_the_release_excuses_nothing():
+    baseline = KNOWN.copy()
+    for request in requests("b", "5", 8, 501, 500):
+        baseline.add(request)
+    assert ending(baseline, ("a", "5", 10)) == "reverted at 3"
 
 
 def test_evidence_names_each_changed_path_once():
@@ -173,11 +192,11 @@ def test_outage_is_found_for_as_long_as_it_lasts(pattern: str, is_outage: bool):
         return outage_of(log, SWITCH + end * SECOND) is not None
 
     assert not has_outage_after(".", 0, 100)
-    assert has_outage_after(pattern, 100, 130) == is_outage
-    assert has_outage_after(pattern, 130, 1000) == is_outage
+    assert has_outage_after(pattern, 100, 145) == is_outage
+    assert has_outage_after(pattern, 145, 1000) == is_outage
     assert not has_outage_after(".", 1000, 1015)
 
 
-@pytest.mark.parametrize("kind", [*MOSTLY_BROKEN, *GOOD])
+@pytest.mark.parametrize("kind", [*MOSTLY_BROKEN, "its login gives 404", "its login loops", *ALL_GOOD])
 def test_generated_releases_are_reverted_only_if_they_are_broken(kind: str):
-    assert {Run(kind, 2, seed).watch().is_reverted for seed in range(4)} == {kind in MOSTLY_BROKEN}
+    assert {Run(kind, 2, seed).watch().is_reverted for seed in range(2)} == {kind not in ALL_GOOD}

@@ -117,8 +117,9 @@ async def test_status_of_a_grpc_call_is_its_outcome(node, haproxy):
     [
         ("/api/v2/users/42/sign-in", "/api/v2/users/*/sign-in"),
         ("/reset/ZkQpXwRtYuIoPaSd/", "/reset/*/"),
+        ("/blog/big-red-lamp", "/blog/*"),
         ("/users/ann@a.test", "/users/*"),
-        ("/assets/app-3f9a1c.js", "/assets/*"),
+        ("/assets/app-3f9a1c.js", "/assets/*.js"),
         ("/.well-known/security.txt", "/.well-known/security.txt"),
         ("/a/b/c/d/e/f/g", "/a/b/c/d/*"),
     ],

@@ -406,7 +406,8 @@ def test_errors_from_before_or_during_a_migration_revert_nothing(site: Site):
         site.request("web", 4, errors=4)
     serve(site, 2, "web", errors=0)
     assert site.finish(2).state == State.SUCCEEDED
-    site.request("web", 40, errors=40)
+    for _ in range(10):
+        site.request("web", 4, errors=4)
     site.send(web("web:3"), prune=True)
     serve(site, 3, "web", errors=4)
     assert site.finish(3).state == State.SUCCEEDED

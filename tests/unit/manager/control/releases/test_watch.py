@@ -55,7 +55,7 @@ def test_broken_path_is_named_in_the_evidence_but_not_in_the_cause():
     serve(site, 2, {"GET /": [OK] * 40, "GET /orders": [ERROR]})
     release = site.finish(2)
     assert (release.state, release.cause.code) == (State.REVERTED, Cause.ERRORS)
-    assert release.watch.evidence.worst == (Regression("shop.test/", "GET /orders", ERROR, 9, 9, 0, 10),)
+    assert release.watch.evidence.worst == (Regression("shop.test/", "GET /orders", ERROR, 16, 16, 0, 10),)
     assert "orders" not in release.cause.message
 
 
@@ -125,3 +125,15 @@ def test_server_without_depends_on_excuses_what_its_update_may_cause(fields, err
     for _ in range(40):
         visit(site, {"GET /": [ERROR] * errors + [OK] * (10 - errors)})
     assert release_of(site, 2).state == State.RUNNING
+
+
+def test_new_leader_allows_the_errors_of_a_page_that_was_always_broken():
+    site = visited()
+    paths = {"GET /": [OK] * 6, "GET /legacy": [ERROR]}
+    for _ in range(80):
+        visit(site, paths)
+    site.send(web("web:2", update=UpdateConfig(monitor=90 * SECOND)))
+    site.run(3)
+    site.change_leader()
+    serve(site, 2, paths)
+    assert site.finish(2).state == State.SUCCEEDED

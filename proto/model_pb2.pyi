@@ -6235,6 +6235,26 @@ Global___ReleasedService: _TypeAlias = ReleasedService  # noqa: Y015
 class UpdatePlan(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class TaskLimitsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     METHOD_FIELD_NUMBER: _builtins.int
     WHY_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
@@ -6244,6 +6264,8 @@ class UpdatePlan(_message.Message):
     UNPLACEABLE_FIELD_NUMBER: _builtins.int
     IS_STATEFUL_FIELD_NUMBER: _builtins.int
     REFILLED_FIELD_NUMBER: _builtins.int
+    MAY_LACK_MEMORY_FIELD_NUMBER: _builtins.int
+    TASK_LIMITS_FIELD_NUMBER: _builtins.int
     method: _builtins.str
     why: _builtins.str
     key: _builtins.str
@@ -6252,8 +6274,11 @@ class UpdatePlan(_message.Message):
     unplaceable: _builtins.str
     is_stateful: _builtins.bool
     refilled: _builtins.int
+    may_lack_memory: _builtins.bool
     @_builtins.property
     def follows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def task_limits(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     def __init__(
         self,
         *,
@@ -6266,10 +6291,12 @@ class UpdatePlan(_message.Message):
         unplaceable: _builtins.str = ...,
         is_stateful: _builtins.bool = ...,
         refilled: _builtins.int = ...,
+        may_lack_memory: _builtins.bool = ...,
+        task_limits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "is_stateful", b"is_stateful", "key", b"key", "lacks_room", b"lacks_room", "method", b"method", "refilled", b"refilled", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "is_stateful", b"is_stateful", "key", b"key", "lacks_room", b"lacks_room", "may_lack_memory", b"may_lack_memory", "method", b"method", "refilled", b"refilled", "task_limits", b"task_limits", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11proto/usage.proto\x12\npyswarm.v1\"Z\n\x0cUsageRequest\x12\x13\n\x0bservice_ids\x18\x01 \x03(\t\x12\x10\n\x08task_ids\x18\x02 \x03(\t\x12\x11\n\teach_task\x18\x03 \x01(\x08\x12\x10\n\x08interval\x18\x04 \x01(\x03\"\x84\x01\n\x0bUsageReport\x12#\n\x04node\x18\x01 \x01(\x0b\x32\x15.pyswarm.v1.NodeUsage\x12*\n\x08services\x18\x02 \x03(\x0b\x32\x18.pyswarm.v1.ServiceUsage\x12$\n\x05tasks\x18\x03 \x03(\x0b\x32\x15.pyswarm.v1.TaskUsage\"\x97\x01\n\x05Usage\x12\x0c\n\x04\x63pus\x18\x01 \x01(\x01\x12\x0e\n\x06memory\x18\x02 \x01(\x03\x12\x14\n\x0cmemory_limit\x18\x03 \x01(\x03\x12\x10\n\x08received\x18\x04 \x01(\x03\x12\x0c\n\x04sent\x18\x05 \x01(\x03\x12\x11\n\tdisk_read\x18\x06 \x01(\x03\x12\x14\n\x0c\x64isk_written\x18\x07 \x01(\x03\x12\x11\n\tprocesses\x18\x08 \x01(\x03\"Y\n\x0cServiceUsage\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05tasks\x18\x03 \x01(\x03\x12 \n\x05usage\x18\x04 \x01(\x0b\x32\x11.pyswarm.v1.Usage\"q\n\tTaskUsage\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nservice_id\x18\x03 \x01(\t\x12\x14\n\x0c\x63ontainer_id\x18\x04 \x01(\t\x12 \n\x05usage\x18\x05 \x01(\x0b\x32\x11.pyswarm.v1.Usage\"\xf1\x01\n\tNodeUsage\x12\r\n\x05tasks\x18\x01 \x01(\x03\x12\x0c\n\x04\x63pus\x18\x02 \x01(\x01\x12\x0e\n\x06memory\x18\x03 \x01(\x03\x12\x12\n\ntotal_cpus\x18\x04 \x01(\x03\x12\x14\n\x0ctotal_memory\x18\x05 \x01(\x03\x12\x15\n\rreserved_cpus\x18\x06 \x01(\x01\x12\x17\n\x0freserved_memory\x18\x07 \x01(\x03\x12/\n\x05\x64isks\x18\x08 \x03(\x0b\x32 .pyswarm.v1.NodeUsage.DisksEntry\x1a,\n\nDisksEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\xb4\x02\n\nUsagePoint\x12\x11\n\x04\x63pus\x18\x01 \x01(\x02H\x00\x88\x01\x01\x12\x13\n\x06memory\x18\x02 \x01(\x02H\x01\x88\x01\x01\x12\x15\n\x08requests\x18\x03 \x01(\x02H\x02\x88\x01\x01\x12\x13\n\x06\x65rrors\x18\x04 \x01(\x02H\x03\x88\x01\x01\x12\x14\n\x07latency\x18\x05 \x01(\x02H\x04\x88\x01\x01\x12\x30\n\x05\x64isks\x18\x06 \x03(\x0b\x32!.pyswarm.v1.UsagePoint.DisksEntry\x12$\n\x05marks\x18\x07 \x03(\x0b\x32\x15.pyswarm.v1.UsageMark\x1a,\n\nDisksEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x02:\x02\x38\x01\x42\x07\n\x05_cpusB\t\n\x07_memoryB\x0b\n\t_requestsB\t\n\x07_errorsB\n\n\x08_latency\"7\n\tUsageMark\x12\n\n\x02\x61t\x18\x01 \x01(\x03\x12\x10\n\x08is_alert\x18\x02 \x01(\x08\x12\x0c\n\x04text\x18\x03 \x01(\t\"\x99\x01\n\x0bUsageMinute\x12\x0e\n\x06minute\x18\x01 \x01(\x03\x12\x33\n\x06points\x18\x02 \x03(\x0b\x32#.pyswarm.v1.UsageMinute.PointsEntry\x1a\x45\n\x0bPointsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.UsagePoint:\x02\x38\x01\"!\n\x13UsageHistoryRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x8b\x01\n\x0cUsageHistory\x12\x34\n\x06points\x18\x01 \x03(\x0b\x32$.pyswarm.v1.UsageHistory.PointsEntry\x1a\x45\n\x0bPointsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x03\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.UsagePoint:\x02\x38\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11proto/usage.proto\x12\npyswarm.v1\"Z\n\x0cUsageRequest\x12\x13\n\x0bservice_ids\x18\x01 \x03(\t\x12\x10\n\x08task_ids\x18\x02 \x03(\t\x12\x11\n\teach_task\x18\x03 \x01(\x08\x12\x10\n\x08interval\x18\x04 \x01(\x03\"\x84\x01\n\x0bUsageReport\x12#\n\x04node\x18\x01 \x01(\x0b\x32\x15.pyswarm.v1.NodeUsage\x12*\n\x08services\x18\x02 \x03(\x0b\x32\x18.pyswarm.v1.ServiceUsage\x12$\n\x05tasks\x18\x03 \x03(\x0b\x32\x15.pyswarm.v1.TaskUsage\"\x97\x01\n\x05Usage\x12\x0c\n\x04\x63pus\x18\x01 \x01(\x01\x12\x0e\n\x06memory\x18\x02 \x01(\x03\x12\x14\n\x0cmemory_limit\x18\x03 \x01(\x03\x12\x10\n\x08received\x18\x04 \x01(\x03\x12\x0c\n\x04sent\x18\x05 \x01(\x03\x12\x11\n\tdisk_read\x18\x06 \x01(\x03\x12\x14\n\x0c\x64isk_written\x18\x07 \x01(\x03\x12\x11\n\tprocesses\x18\x08 \x01(\x03\"Y\n\x0cServiceUsage\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05tasks\x18\x03 \x01(\x03\x12 \n\x05usage\x18\x04 \x01(\x0b\x32\x11.pyswarm.v1.Usage\"\x86\x01\n\tTaskUsage\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nservice_id\x18\x03 \x01(\t\x12\x14\n\x0c\x63ontainer_id\x18\x04 \x01(\t\x12 \n\x05usage\x18\x05 \x01(\x0b\x32\x11.pyswarm.v1.Usage\x12\x13\n\x0bheld_memory\x18\x06 \x01(\x04\"\xf1\x01\n\tNodeUsage\x12\r\n\x05tasks\x18\x01 \x01(\x03\x12\x0c\n\x04\x63pus\x18\x02 \x01(\x01\x12\x0e\n\x06memory\x18\x03 \x01(\x03\x12\x12\n\ntotal_cpus\x18\x04 \x01(\x03\x12\x14\n\x0ctotal_memory\x18\x05 \x01(\x03\x12\x15\n\rreserved_cpus\x18\x06 \x01(\x01\x12\x17\n\x0freserved_memory\x18\x07 \x01(\x03\x12/\n\x05\x64isks\x18\x08 \x03(\x0b\x32 .pyswarm.v1.NodeUsage.DisksEntry\x1a,\n\nDisksEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\xb4\x02\n\nUsagePoint\x12\x11\n\x04\x63pus\x18\x01 \x01(\x02H\x00\x88\x01\x01\x12\x13\n\x06memory\x18\x02 \x01(\x02H\x01\x88\x01\x01\x12\x15\n\x08requests\x18\x03 \x01(\x02H\x02\x88\x01\x01\x12\x13\n\x06\x65rrors\x18\x04 \x01(\x02H\x03\x88\x01\x01\x12\x14\n\x07latency\x18\x05 \x01(\x02H\x04\x88\x01\x01\x12\x30\n\x05\x64isks\x18\x06 \x03(\x0b\x32!.pyswarm.v1.UsagePoint.DisksEntry\x12$\n\x05marks\x18\x07 \x03(\x0b\x32\x15.pyswarm.v1.UsageMark\x1a,\n\nDisksEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x02:\x02\x38\x01\x42\x07\n\x05_cpusB\t\n\x07_memoryB\x0b\n\t_requestsB\t\n\x07_errorsB\n\n\x08_latency\"7\n\tUsageMark\x12\n\n\x02\x61t\x18\x01 \x01(\x03\x12\x10\n\x08is_alert\x18\x02 \x01(\x08\x12\x0c\n\x04text\x18\x03 \x01(\t\"\x99\x01\n\x0bUsageMinute\x12\x0e\n\x06minute\x18\x01 \x01(\x03\x12\x33\n\x06points\x18\x02 \x03(\x0b\x32#.pyswarm.v1.UsageMinute.PointsEntry\x1a\x45\n\x0bPointsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.UsagePoint:\x02\x38\x01\"!\n\x13UsageHistoryRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x8b\x01\n\x0cUsageHistory\x12\x34\n\x06points\x18\x01 \x03(\x0b\x32$.pyswarm.v1.UsageHistory.PointsEntry\x1a\x45\n\x0bPointsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x03\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.UsagePoint:\x02\x38\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,26 +47,26 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_USAGE']._serialized_end=412
   _globals['_SERVICEUSAGE']._serialized_start=414
   _globals['_SERVICEUSAGE']._serialized_end=503
-  _globals['_TASKUSAGE']._serialized_start=505
-  _globals['_TASKUSAGE']._serialized_end=618
-  _globals['_NODEUSAGE']._serialized_start=621
-  _globals['_NODEUSAGE']._serialized_end=862
-  _globals['_NODEUSAGE_DISKSENTRY']._serialized_start=818
-  _globals['_NODEUSAGE_DISKSENTRY']._serialized_end=862
-  _globals['_USAGEPOINT']._serialized_start=865
-  _globals['_USAGEPOINT']._serialized_end=1173
-  _globals['_USAGEPOINT_DISKSENTRY']._serialized_start=1073
-  _globals['_USAGEPOINT_DISKSENTRY']._serialized_end=1117
-  _globals['_USAGEMARK']._serialized_start=1175
-  _globals['_USAGEMARK']._serialized_end=1230
-  _globals['_USAGEMINUTE']._serialized_start=1233
-  _globals['_USAGEMINUTE']._serialized_end=1386
-  _globals['_USAGEMINUTE_POINTSENTRY']._serialized_start=1317
-  _globals['_USAGEMINUTE_POINTSENTRY']._serialized_end=1386
-  _globals['_USAGEHISTORYREQUEST']._serialized_start=1388
-  _globals['_USAGEHISTORYREQUEST']._serialized_end=1421
-  _globals['_USAGEHISTORY']._serialized_start=1424
-  _globals['_USAGEHISTORY']._serialized_end=1563
-  _globals['_USAGEHISTORY_POINTSENTRY']._serialized_start=1494
-  _globals['_USAGEHISTORY_POINTSENTRY']._serialized_end=1563
+  _globals['_TASKUSAGE']._serialized_start=506
+  _globals['_TASKUSAGE']._serialized_end=640
+  _globals['_NODEUSAGE']._serialized_start=643
+  _globals['_NODEUSAGE']._serialized_end=884
+  _globals['_NODEUSAGE_DISKSENTRY']._serialized_start=840
+  _globals['_NODEUSAGE_DISKSENTRY']._serialized_end=884
+  _globals['_USAGEPOINT']._serialized_start=887
+  _globals['_USAGEPOINT']._serialized_end=1195
+  _globals['_USAGEPOINT_DISKSENTRY']._serialized_start=1095
+  _globals['_USAGEPOINT_DISKSENTRY']._serialized_end=1139
+  _globals['_USAGEMARK']._serialized_start=1197
+  _globals['_USAGEMARK']._serialized_end=1252
+  _globals['_USAGEMINUTE']._serialized_start=1255
+  _globals['_USAGEMINUTE']._serialized_end=1408
+  _globals['_USAGEMINUTE_POINTSENTRY']._serialized_start=1339
+  _globals['_USAGEMINUTE_POINTSENTRY']._serialized_end=1408
+  _globals['_USAGEHISTORYREQUEST']._serialized_start=1410
+  _globals['_USAGEHISTORYREQUEST']._serialized_end=1443
+  _globals['_USAGEHISTORY']._serialized_start=1446
+  _globals['_USAGEHISTORY']._serialized_end=1585
+  _globals['_USAGEHISTORY_POINTSENTRY']._serialized_start=1516
+  _globals['_USAGEHISTORY_POINTSENTRY']._serialized_end=1585
 # @@protoc_insertion_point(module_scope)

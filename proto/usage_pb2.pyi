@@ -165,10 +165,13 @@ class TaskUsage(_message.Message):
     SERVICE_ID_FIELD_NUMBER: _builtins.int
     CONTAINER_ID_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
+    HELD_MEMORY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     service_id: _builtins.str
     container_id: _builtins.str
+    held_memory: _builtins.int
+    """anonymous and shared memory, without any cached files; 0 before version 0.6.0"""
     @_builtins.property
     def usage(self) -> Global___Usage: ...
     def __init__(
@@ -179,10 +182,11 @@ class TaskUsage(_message.Message):
         service_id: _builtins.str = ...,
         container_id: _builtins.str = ...,
         usage: Global___Usage | None = ...,
+        held_memory: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "id", b"id", "name", b"name", "service_id", b"service_id", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "held_memory", b"held_memory", "id", b"id", "name", b"name", "service_id", b"service_id", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,11 +5,13 @@ as in a container without the capability SYS_RESOURCE.
 """
 
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 OOM_SCORE = -500
 """The kernel kills such a process only if it uses half of the machine's memory more than any ordinary process."""
+HIGHEST_OOM_SCORE = 1000
 THIS_PROCESS = 0
 """Unlike the pid, it also works in a PID namespace without its own /proc."""
 _NICENESS = -10
@@ -34,6 +36,14 @@ def protect_from_oom_killer(pid: int) -> None:
     with suppress(OSError):
         for child in (_PROCESSES / f"{pid}/task/{pid}/children").read_text().split():
             _lower_oom_score(int(child))
+
+
+def replace_oom_scores(pids: Iterable[int], score: int, only: int | None = None) -> None:
+    """Set the OOM score of the processes; with `only`, of those that have this score."""
+    for pid in filter(None, pids):  # 0 is a process of another pid namespace
+        with suppress(OSError):
+            if only is None or int(_score_file(pid).read_text()) == only:
+                _score_file(pid).write_text(str(score))
 
 
 def remove_protection(pid: int) -> None:

@@ -69,6 +69,10 @@ class UpdatePlan:
     """Names a new task that no node could run, with the reason."""
     refilled: int = 0
     """The number of replicas that start although their restart policy has left them off."""
+    may_lack_memory: bool = False
+    """Whether the file demands an overlap for which the measured memory is not enough."""
+    task_limits: Mapping[str, int] = field(default_factory=dict)
+    """How many of the service's tasks each node with little memory may have at the same time, by the node's id."""
 
 
 @dataclass(frozen=True, slots=True)

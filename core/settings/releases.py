@@ -6,6 +6,7 @@ SAFE, SWARM = "safe", "swarm"
 """The release policies. A cluster without one has `swarm`."""
 DEFAULT_HISTORY = 5
 """The number of a stack's successful releases that a new cluster can restore."""
+ORDER_KEY = "deploy.update_config.order"
 KEPT_RECORDS = 20
 NO_LIMIT = -1
 """The timeout of a release that waits for ever."""
@@ -104,6 +105,8 @@ class Cause(StrEnum):
     """Why a release has not succeeded."""
 
     TASK_FAILED = "task-failed"
+    OUT_OF_MEMORY = "out-of-memory"
+    """A node has run out of memory, and has killed a new task."""
     CANARY_FAILED = "canary-failed"
     ONE_SHOT_FAILED = "one-shot-failed"
     BACKUP_FAILED = "backup-failed"

@@ -4,12 +4,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import Node, NodeState, Service, Task, TaskState
+from core.model import Node, NodeState, Service, Shortage, Task, TaskState
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import start_time
+from manager.queries.clients import is_switched
 from manager.queries.sidecars import main_task_of, tasks_beside
 from manager.queries.tasks import awaits_stop_of, holds_slot, is_live, is_wanted, neighbours, successor, target_state_of
 from manager.queries.waits import may_still_run
+from manager.scheduler.memory import task_limits_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop
@@ -49,6 +51,8 @@ class Starter:
                 self._check_successors(item, tx)
             elif _is_held(item):
                 self._tasks.add(item.id)
+        elif isinstance(event.old, Service) and is_switched(event.old):
+            self._tasks.extend(task.id for task in tx.tasks_of_service(item.id) if _is_held(task))
         elif isinstance(item, Node) and (event.kind is EventKind.DELETE or item.status.state is NodeState.DOWN):
             for task in tx.tasks_of_node(item.id):
                 self._check_successors(task, tx)
@@ -63,6 +67,8 @@ class Starter:
         service = tx.service(task.service_id) if task is not None else None
         if task is None or service is None or not _is_held(task) or _has_predecessor(tx, task):
             self._timers.clear(task_id)
+            return
+        if _would_push_out_new_task(tx, service, task):
             return
         time = start_time(tx, service, task, now)
         if time > now:
@@ -79,6 +85,14 @@ class Starter:
 def start_task(tx: Transaction, service: Service, task: Task) -> None:
     """Let a task start whose desired state is READY."""
     tx.change(tx.task(task.id) or task, desired_state=target_state_of(service), replaces="")
+
+
+def _would_push_out_new_task(tx: Transaction, service: Service, task: Task) -> bool:
+    """Return whether the task restarts an old one while memory is short and the new tasks have the clients."""
+    if task.is_on_trial or not is_switched(service):
+        return False
+    lacked_memory = task.failures is not None and task.failures.last.shortage == Shortage.MEMORY
+    return lacked_memory or bool(task_limits_of(tx, task))
 
 
 def _lacks_fixed_address(task: Task) -> bool:

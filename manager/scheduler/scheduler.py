@@ -1,6 +1,6 @@
 """The scheduler: assigns PENDING tasks to nodes, or stores on a task why no node can take it."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import islice
@@ -19,6 +19,7 @@ from manager.queries.unnamed import data_for
 from manager.scheduler.bound import BoundTasks, Destination, Storage
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import NO_SUITABLE_NODE, READY, explain, filters_for, objection_of
+from manager.scheduler.memory import full_nodes, may_await_memory, task_limits_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.pool import Pool
@@ -36,10 +37,12 @@ SUSPECT_RETRY = SECOND
 """The time between two checks of disconnected nodes. No event reports that a node has reconnected."""
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 _UNDER_PRESSURE = 1
-_FAULTY = 2
-"""The higher penalty, so that a retry goes to another node even if all others are under pressure."""
-_IMPAIRED = 4
-"""More than both others together, because a task there may neither start nor fail."""
+_FULL = 2
+"""The plan of a release has found no memory there."""
+_FAULTY = 4
+"""A higher penalty, so that a retry goes to another node even if all others are under pressure."""
+_IMPAIRED = 8
+"""More than all others together, because a task there may neither start nor fail."""
 
 
 class Scheduler:
@@ -162,7 +165,7 @@ class Scheduler:
                 self._unwanted.add(task.id)
         elif task.status.state is TaskState.PENDING:
             container = task.spec.container
-            is_special = container.mounts or container.run_options or task.replaces or task.main is not None
+            is_special = container.mounts or container.run_options or _is_placed_alone(view, task)
             if self._storage is not None and (is_special or tasks_beside(view, task) or data_for(view, task)):
                 self._bound.due.add(task.id)
             else:
@@ -239,7 +242,7 @@ class Scheduler:
         if task.main is not None and not _has_node(tx.task(task.main.id)):
             return  # it gets its node together with the main task
         members = [task, *unplaced_sidecars(tx, task)]
-        if len(members) == 1 and task.main is None and not task.replaces and not storage.concerns(tx, task):
+        if len(members) == 1 and not _is_placed_alone(tx, task) and not storage.concerns(tx, task):
             self._nodes.free_kept_room(task)
             self._queue.add(task)
             return
@@ -265,10 +268,14 @@ class Scheduler:
         if task.main is None:
             self._nodes.keep_room(task, destination.next_node_id, batch.requirements)
         replaced = _replaced_group(tx, task)
+        is_pending = destination.is_pending
         if task.main is not None:
             found = self._beside_main(destination, batch, replaced, tx)
         else:
-            found = self._node_for(storage, destination, batch, replaced, tx, now)
+            full = set(full_nodes(tx, self._nodes, task))
+            found = self._node_for(storage, destination, batch, replaced, full, tx, now)
+            if found in full and may_await_memory(tx, task):
+                found, is_pending = "waits for the memory of an old task", True
         if isinstance(found, NodeInfo):
             for member, wanted in zip(members, requirements, strict=True):
                 claims = storage.claim(tx, member, found.node, now) if member in destination.claimants else ()
@@ -281,7 +288,7 @@ class Scheduler:
         if len(members) > 1 and found.startswith(NO_SUITABLE_NODE):
             found += f"; {describe_group(members, batch.requirements)}"
         for member in members:
-            _store_wait(tx, member, found, now, destination.is_pending)
+            _store_wait(tx, member, found, now, is_pending)
 
     def _beside_main(
         self, destination: Destination, batch: Batch, replaced: Sequence[Task], tx: Transaction
@@ -304,6 +311,7 @@ class Scheduler:
         destination: Destination,
         batch: Batch,
         replaced: Sequence[Task],
+        full: Collection[NodeInfo],
         tx: Transaction,
         now: int,
     ) -> NodeInfo | str:
@@ -321,7 +329,7 @@ class Scheduler:
             if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
                 advice = "; ".join(map(str, objection.advise(batch.requirements, _after_stop(home, replaced))))
                 return storage.explain(tx, destination, home.node, advice)
-        penalties = self._penalties(batch, tx, now)
+        penalties = self._penalties(batch, tx, now, full)
         own = self._room_of(replaced, batch, tx)
         if own is not None and own not in penalties and labels_of(replaced[0].spec.placement) == batch.preferences:
             return own
@@ -374,9 +382,11 @@ class Scheduler:
             if can_take(info):
                 yield info
 
-    def _penalties(self, batch: Batch, view: View, now: int) -> Penalties:
-        """Return the nodes that are under pressure or impaired, or on which the batch's tasks have failed recently."""
+    def _penalties(self, batch: Batch, view: View, now: int, full: Collection[NodeInfo] = ()) -> Penalties:
+        """Return the nodes that are `full`, under pressure or impaired, or where the batch's tasks have just failed."""
         penalties = dict.fromkeys(self._nodes.under_pressure, _UNDER_PRESSURE)
+        for node in full:
+            penalties[node] = penalties.get(node, 0) + _FULL
         for node_id in self._failures.faulty_nodes(batch.service_id, batch.spec_version, now):
             if (info := self._nodes.get(node_id)) is not None:
                 penalties[info] = penalties.get(info, 0) + _FAULTY
@@ -423,6 +433,11 @@ class Scheduler:
                 self._bound.due.add(task_id)
             else:
                 yield task
+
+
+def _is_placed_alone(view: View, task: Task) -> bool:
+    """Return whether the task's node depends on single other tasks, so that it cannot be part of a batch."""
+    return task.main is not None or bool(task.replaces or task_limits_of(view, task))
 
 
 def _replaced_group(view: View, task: Task) -> list[Task]:

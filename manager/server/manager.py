@@ -43,6 +43,7 @@ from manager.server.config import Bootstrap, ManagerConfig, timing_for
 from manager.server.joining import announce, join
 from manager.server.leader import LeaderLoop
 from manager.server.levels import LevelKeeper
+from manager.server.measuring import measure_memory
 from manager.server.roles import RoleManager
 from manager.state.backup import BlobData, write_copy
 from manager.state.log_keys import with_log_key
@@ -156,6 +157,7 @@ class Manager:
             router_images=self._router_images,
             autoscaling=self._readings.status,
             routing=self._routing_status,
+            measure_memory=lambda stack: measure_memory(self.store, self.streams.open, stack),
         )
 
     async def _until_connected(self, attachment_id: str) -> None:

@@ -44,6 +44,10 @@ class Controller(Protocol):
         """Wait until a call of `start` has found the container started. It need not be healthy."""
         ...
 
+    def mark_proved(self) -> None:
+        """Give an unproved task's processes their ordinary OOM score."""
+        ...
+
     def share(self, parts: Collection[str]) -> None:
         """Set what live sidecars share with this task, as in `MainTask.shares`.
 

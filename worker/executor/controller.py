@@ -37,6 +37,7 @@ from worker.executor.files import TaskFiles
 from worker.executor.hooks import HookError, Hooks
 from worker.executor.image_files import ImageFiles
 from worker.executor.machine import Observed, is_final
+from worker.executor.oom_scores import set_oom_scores
 from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
@@ -166,6 +167,10 @@ class ContainerController:
     async def started(self) -> None:
         await self._started.wait()
 
+    def mark_proved(self) -> None:
+        self._task = dataclasses.replace(self._task, is_unproved=False)
+        set_oom_scores(self._task, self._observed.container)
+
     def share(self, parts: Collection[str]) -> None:
         self._shared_parts = parts
 
@@ -174,6 +179,7 @@ class ContainerController:
         if self._observed.container is None and not container.ended.done():  # an earlier daemon has started it
             status = self._task.status
             self._observed = Observed(status.container, status.ports, readiness=status.readiness)
+            set_oom_scores(self._task, status.container)
         if is_router(self._task) and (router := self._observed.container) is not None:
             await self._check(container, await supervise(self._proxy(), self._task.id, router, container.ended))
         watching = asyncio.create_task(self._watch_ports())
@@ -503,6 +509,7 @@ class ContainerController:
             status, stop_signal=running.stop_signal, has_own_init=kills.is_init(running.entrypoint)
         )
         self._observed = Observed(status, running.ports)
+        set_oom_scores(self._task, status)
         self._has_health_check = running.has_health_check
 
     def _record_exit(self, container: Container, code: int) -> None:

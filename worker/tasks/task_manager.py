@@ -83,6 +83,8 @@ class TaskManager:
         """Replace the task by the new version that the leader has sent."""
         if task.desired_state < self.task.desired_state:
             log.warning("update ignored: it lowers the desired state", task=task.id, desired=task.desired_state.name)
+        if self.task.is_unproved and not task.is_unproved:
+            self.controller.mark_proved()
         self.task = machine.updated(self.task, task)
         self._expect_release()
         self._run_next_step()

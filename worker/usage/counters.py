@@ -4,7 +4,7 @@ The caller reads the files, and passes their texts, or a function that returns t
 and its counters are 0.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from core.clock import SECOND
@@ -49,6 +49,8 @@ class Counters:
     """The part of `memory` that belongs to processes."""
     cache: int = 0
     """The part of `memory` that holds files."""
+    shared: int = 0
+    """The part of `cache` that the kernel cannot drop: shared memory and tmpfs."""
     memory_limit: int = 0
     """0 if there is none."""
     disk_read: int = 0
@@ -79,6 +81,7 @@ def parse_v1(read: ReadFile, interfaces: tuple[Interface, ...]) -> Counters:
         inactive_file=memory.get("total_inactive_file", 0),
         anonymous=memory.get("total_rss", 0),
         cache=memory.get("total_cache", 0),
+        shared=memory.get("total_shmem", 0),
         memory_limit=0 if limit > _NO_LIMIT else limit,
         disk_read=disk_read,
         disk_written=disk_written,
@@ -102,6 +105,7 @@ def parse_v2(read: ReadFile, interfaces: tuple[Interface, ...]) -> Counters:
         inactive_file=memory.get("inactive_file", 0),
         anonymous=memory.get("anon", 0),
         cache=memory.get("file", 0),
+        shared=memory.get("shmem", 0),
         memory_limit=_number(read("memory", "memory.max")),
         disk_read=disk_read,
         disk_written=disk_written,
@@ -122,22 +126,6 @@ def parse_interfaces(text: str) -> tuple[Interface, ...]:
         if received or sent:
             found.append(Interface(name.strip(), received, errors, sent, send_errors))
     return tuple(found)
-
-
-def parse_groups(text: str, container_id: str) -> Mapping[str, str]:
-    """Return the container's cgroup for each controller, from /proc/PID/cgroup. In cgroup v2, the key is ''.
-
-    The result is empty if the process does not belong to the container. If the process is in a group inside the
-    container's group, the result has the container's group.
-    """
-    found: dict[str, str] = {}
-    for line in text.splitlines():
-        _, controllers, path = line.split(":", 2)
-        before, separator, after = path.partition(container_id)
-        if separator:
-            group = before + container_id + after.partition("/")[0]
-            found |= dict.fromkeys(controllers.split(","), group)
-    return found
 
 
 def _number(text: str) -> int:

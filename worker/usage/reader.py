@@ -7,7 +7,8 @@ from pathlib import Path
 
 import psutil
 
-from worker.usage.counters import Counters, parse_groups, parse_interfaces, parse_v1, parse_v2
+from core.linux.cgroups import parse_groups
+from worker.usage.counters import Counters, parse_interfaces, parse_v1, parse_v2
 from worker.usage.sample import Machine
 
 

@@ -55,6 +55,7 @@ def _task_usage(found: TaskCounters, before: Counters, seconds: float) -> TaskUs
         service_id=task.service_id,
         container_id=found.container_id,
         usage=usage,
+        held_memory=now.anonymous + now.shared,
     )
 
 

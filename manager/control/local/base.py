@@ -20,6 +20,7 @@ from manager.diagnosis.counts import KnownCounts
 from manager.diagnosis.known import KnownFindings
 from manager.networks.port_errors import PortErrors
 from manager.routing.image_maker import RouterImageMaker
+from manager.scheduler.memory import MemoryUse
 from manager.state.replicator import Replicator
 from manager.state.store import STORED, Store
 from manager.streams.watch import Watches
@@ -40,7 +41,7 @@ class ControlBase:
     """Holds the store and the manager's other parts.
 
     `read_barrier` waits until the store has every change that was acknowledged before the call. `is_suspect` takes a
-    node's id and returns whether the connection to that node is broken.
+    node's id and returns whether the connection to that node is broken. `measure_memory` takes a stack's name.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class ControlBase:
         routing: Callable[[Sequence[str]], RoutingStatus] = lambda service_ids: NO_REPORTS,
         autoscaling: Callable[[Sequence[str]], list[AutoscaleStatus]] = lambda service_ids: [],
         router_images: RouterImageMaker | None = None,
+        measure_memory: Callable[[str], Awaitable[MemoryUse]] | None = None,
     ) -> None:
         self._store = store
         self._replicator = replicator
@@ -69,6 +71,7 @@ class ControlBase:
         self._routing = routing
         self._autoscaling = autoscaling
         self._router_images = router_images
+        self._measure_memory = measure_memory
         self._counts = KnownCounts(store)
         self._findings = KnownFindings(store)
         self._port_errors = PortErrors(store)

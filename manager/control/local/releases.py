@@ -17,6 +17,7 @@ from manager.control.local.base import id_for
 from manager.control.local.objects import ObjectCalls
 from manager.control.local.routing import RoutingCalls
 from manager.control.releases import steps, submission
+from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.store import Transaction
 from manager.state.store.level import TooNew
 from manager.state.version_skew import too_new_error
@@ -28,11 +29,14 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
         await self.check_kind(Release)
         if any(route_fields(item.spec.labels) for item in request.services):
             await self.check_router_image()
+        memory = UNMEASURED
+        if request.options.is_ordered and self._measure_memory is not None:
+            memory = await self._measure_memory(request.stack)
 
         def check(copy: Scratch) -> ReleaseResult:
             if dry_run:
                 submission.assume_images(copy.tx, request, new_id)
-            tried = submission.check_release(copy.tx, release_id, request, new_id, copy.now)
+            tried = submission.check_release(copy.tx, release_id, request, new_id, copy.now, memory)
             submission.check_rollback_names(tried.release or Release())
             return tried
 
@@ -42,7 +46,7 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
             raise too_new_error(error, self._members(), self._store) from None
         if dry_run:
             return result
-        result = await self._store_release(release_id, request)
+        result = await self._store_release(release_id, request, memory)
         await self._take_first_steps(request.stack)
         if result.release is None:
             return result
@@ -52,7 +56,7 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
     async def cancel_release(self, stack: str, by: str = "") -> Release:
         return self._written(Release, await self._replicator.update(lambda tx: steps.cancel_release(tx, stack, by)))
 
-    async def _store_release(self, release_id: str, request: ReleaseRequest) -> ReleaseResult:
+    async def _store_release(self, release_id: str, request: ReleaseRequest, memory: MemoryUse) -> ReleaseResult:
         """Store each large file in a transaction of its own, and then the release."""
         stored = []
         if self._store.get(Release, release_id) is None:
@@ -60,7 +64,7 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
                 store_file = partial(submission.store_file, spec=spec, ids=new_id, now=self._clock.now())
                 stored.append(await self._replicator.update(store_file))
         return await self._replicator.update(
-            lambda tx: submission.submit_release(tx, release_id, request, new_id, self._clock.now(), stored)
+            lambda tx: submission.submit_release(tx, release_id, request, new_id, self._clock.now(), memory, stored)
         )
 
     async def _take_first_steps(self, stack: str) -> None:

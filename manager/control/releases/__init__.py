@@ -19,6 +19,7 @@ ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, a
 
 `update_plan/` decides how each service is updated, and `switches.py` begins, ends and undoes the switches.
 `pools.py` moves connection pools to the new tasks during the watch.
+`manager/server/measuring.py` asks the nodes for the memory that the plan counts.
 `sparing.py` decides which services keep their new version in a revert.
 
 A restart raises `force_update` in the present specs, and its revert lowers it again (`restarts.py`). Other releases

@@ -41,6 +41,7 @@ from manager.queries.releases import (
 )
 from manager.queries.teams import keeps_credentials
 from manager.routing.route_checks import with_route_ports
+from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
 from manager.state.store.level import level_of
 
@@ -56,7 +57,7 @@ class _Goal(NamedTuple):
     undoes: int = 0
 
 
-def plan_release(view: View, request: ReleaseRequest) -> Release:
+def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Release:
     """Return the release for a request, without an id. The request's networks, secrets and configs must exist."""
     releases = releases_of(view, request.stack)
     services = services_of(view, request.stack)
@@ -85,7 +86,7 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
         backups=planned_backups(view, changed, plan.wanted.values()),
         watch=watch,
     )
-    return with_plans(view, release) if watch is not None and level_of(view) >= LEVEL_0_6 else release
+    return with_plans(view, release, memory) if watch is not None and level_of(view) >= LEVEL_0_6 else release
 
 
 def _options_of(request: ReleaseRequest, versions: Sequence[Release]) -> ReleaseOptions:

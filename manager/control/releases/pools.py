@@ -1,8 +1,9 @@
 """Moves connection pools to the new tasks of a switch, so that the watch sees their requests.
 
 Only a server can end a connection without losing a request. So an old task whose node reports a pool stops early. First
-a spare starts in its slot: a task with the old spec and no clients, to which a revert switches. Without a spare that
-serves, the old task stays for as long as a watch without pools would keep it.
+a spare starts in its slot: a task with the old spec and no clients, to which a revert switches. It runs on the same
+node, because only that one has checked its memory. Without a spare that serves, the old task stays for as long as a
+watch without pools would keep it.
 """
 
 from collections.abc import Mapping
@@ -58,7 +59,7 @@ def _add_pools(tx: Transaction, service: Service, drain_from: int, is_due: bool,
         return service
     for task in found.values():
         if not is_due and _may_have_spare(tx, task):
-            tx.create(new_task(without_trial(service), task.slot, "", ids, now, TaskState.RUNNING))
+            tx.create(new_task(without_trial(service), task.slot, task.node_id, ids, now, TaskState.RUNNING))
     return _store(tx, service, replace(move, task_ids=(*move.task_ids, *found), moved_at=0))
 
 

@@ -32,7 +32,7 @@ from manager.queries.releases import (
     target_of,
     unpacked,
 )
-from manager.queries.tasks import is_wanted
+from manager.queries.tasks import is_dirty, is_wanted
 from manager.queries.waits import may_still_run
 from manager.state.store import PENDING, View
 
@@ -223,7 +223,12 @@ class Judge:
             return False
         if self._verdicts[name].progress not in READY:
             return True
-        tasks = self._view.tasks_of_service(self._services[name].id)
+        service = self._services[name]
+        tasks = [task for task in self._view.tasks_of_service(service.id) if may_still_run(self._view, task)]
+        # The orchestrator has yet to stop such a task, and the scheduler does not know its memory.
+        outdated = (task for task in tasks if is_wanted(task) and is_dirty(self._view, task, service))
+        if member.plan.task_limits and service.trial is None and any(outdated):
+            return True
         return any(is_stopping(self._view, task, self._now) for task in tasks if not is_wanted(task))
 
     def _waits_by_itself(self, spec: ServiceSpec) -> bool:

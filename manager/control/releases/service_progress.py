@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from core.clock import SECOND
 from core.model import (
+    FailureAction,
     PoolMove,
     Protocol,
     ReadyState,
@@ -18,14 +19,14 @@ from core.model import (
     UpdateStatus,
 )
 from core.settings import ready
-from core.settings.releases import NO_LIMIT, Action, Cause, Pools, Progress, State
+from core.settings.releases import NO_LIMIT, Action, Cause, Method, Pools, Progress, State
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.control.releases.allowed_waits import end_of_allowed_waits, stop_deadline
 from manager.control.releases.one_shots import is_busy
 from manager.control.releases.restarts import force_update_of
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
-from manager.diagnosis.remedies import exceeded_default, has_failed, reason_of
+from manager.diagnosis.remedies import exceeded_default, has_failed, lacked_host_memory, reason_of
 from manager.diagnosis.status import skipped_slots
 from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import DEFAULT_MONITOR
@@ -172,6 +173,9 @@ class ServiceJudge:
         if self._release.state == State.RUNNING and (lost := lost_migration(self._view, self._service)):
             message = f"{unknown_end(self._view, lost)}; check what it has done, and deploy again to repeat it"
             return ReleaseCause(Cause.ONE_SHOT_FAILED, message, self._member.name)
+        if killed := self._killed_for_memory():
+            message = f"{self._described(killed, killed.status.err)}; {self._memory_advice()}"
+            return ReleaseCause(Cause.OUT_OF_MEMORY, message, self._member.name, killed.id)
         if self._is_rolled_back() or self._has_failed_tasks():
             return self._failure()
         if self._is_revert and (reason := self._why_quorum_blocks()):
@@ -188,6 +192,21 @@ class ServiceJudge:
                 message += f"; if the port stays unused, set the service's label {ready.LABEL}={ready.OFF}"
                 return ReleaseCause(Cause.NOT_READY, message, self._member.name, task.id)
         return None
+
+    def _killed_for_memory(self) -> Task | None:
+        """Return a new task that its node has given up, unless it gets another try or the file allows failures."""
+        view, service = self._view, self._service
+        if self._is_revert or self._config.max_failure_ratio or self._config.failure_action is FailureAction.CONTINUE:
+            return None
+        unproved = (task for task in view.tasks_of_service(service.id) if task.is_unproved and self._is_new(task))
+        killed = (task for task in unproved if has_failed(task) and lacked_host_memory(view, task))
+        return newest(task for task in killed if not is_excused(view, service, task))
+
+    def _memory_advice(self) -> str:
+        advice = "add memory or a node, or let the new version use less"
+        if self._member.plan is not None and self._member.plan.method in (Method.SWITCH, Method.BATCHES):
+            advice += ". If it fits without the old one, write `order: stop-first`"
+        return advice
 
     def _why_quorum_blocks(self) -> str:
         """Return why no outdated member can be replaced before a node returns; empty if one can."""

@@ -52,6 +52,7 @@ from manager.queries.releases import (
 )
 from manager.routing.certificates.secret_checks import check_new_version, check_own_certificates, uses_of
 from manager.routing.route_checks import SpecChange, check_routes
+from manager.scheduler.memory import MemoryUse
 from manager.state.store import Transaction
 from manager.storage.target_secrets import check_target_secret
 from manager.teams import policy
@@ -64,7 +65,9 @@ _MAX_FILES = 64 << 10
 _MAX_OPTIONS = 16 << 10
 
 
-def check_release(tx: Transaction, release_id: str, request: ReleaseRequest, ids: IdSource, now: int) -> ReleaseResult:
+def check_release(
+    tx: Transaction, release_id: str, request: ReleaseRequest, ids: IdSource, now: int, memory: MemoryUse
+) -> ReleaseResult:
     """Raise the error that any step of the release would have. Return what `submit_release` would return.
 
     `tx` belongs to a copy of the store.
@@ -75,7 +78,7 @@ def check_release(tx: Transaction, release_id: str, request: ReleaseRequest, ids
         raise InvalidArgument(f"a release's message and options can have {format_size(_MAX_OPTIONS)}: shorten them")
     if not (request.services or request.is_rollback or request.options.is_restart):
         raise InvalidArgument("a release needs at least one service")
-    result = submit_release(tx, release_id, request, ids, now)
+    result = submit_release(tx, release_id, request, ids, now, memory)
     rotated = [item.name for item in result.objects if item.kind == noun_of(Secret)]
     if result.release is not None and result.outcome == Outcome.CREATED:
         if result.release.backups:
@@ -133,6 +136,7 @@ def submit_release(
     request: ReleaseRequest,
     ids: IdSource,
     now: int,
+    memory: MemoryUse,
     stored: Sequence[ReleasedObject | None] = (),
 ) -> ReleaseResult:
     """Store the request's objects and its release, unless nothing changes. No service gets its spec yet.
@@ -146,7 +150,7 @@ def submit_release(
     others = [*(spec.name for spec in request.networks), *(spec.name for spec in _files(request))]
     policy.check_stack(tx, request.stack, [item.spec for item in request.services], others)
     with within_quota(tx, request.stack):  # an active release counts with its goal, so its steps need no check
-        return _store_release(tx, release_id, request, ids, now, stored)
+        return _store_release(tx, release_id, request, ids, now, memory, stored)
 
 
 def _store_release(
@@ -155,6 +159,7 @@ def _store_release(
     request: ReleaseRequest,
     ids: IdSource,
     now: int,
+    memory: MemoryUse,
     stored: Sequence[ReleasedObject | None],
 ) -> ReleaseResult:
     stack = request.stack
@@ -168,7 +173,7 @@ def _store_release(
             tx.delete(Release, former.id)
     networks = [_store_network(tx, stack, spec, ids) for spec in request.networks]
     objects = tuple(filter(None, (*networks, *stored, *(store_file(tx, spec, ids, now) for spec in _files(request)))))
-    release = replace(plan_release(tx, request), id=release_id, objects=objects)
+    release = replace(plan_release(tx, request, memory), id=release_id, objects=objects)
     expiry = next_expiry(tx, request, expiry, unpacked(release.specs).wanted.values(), now)
     skipped = tuple(member.name for member in release.services if member.action == Action.SKIP)
     if active is not None and active.state != State.REVERTING and _has_same_specs(release, active):

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from core.model import Release, Service
+from core.model import Release, ReleasedService, Service
 from core.settings.releases import Method
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.update_plan.room import IN_BATCHES, reserves
@@ -50,10 +50,15 @@ def give_room(tx: Transaction, release: Release, now: int) -> None:
     for service in holders.values():
         promote(tx, service, _NO_ROOM, now)
     members = (
-        replace(item, plan=IN_BATCHES) if item.name in holders and has_mark(release, holders[item.name]) else item
+        _in_batches(item) if item.name in holders and has_mark(release, holders[item.name]) else item
         for item in release.services
     )
     tx.change(release, services=tuple(members))
+
+
+def _in_batches(member: ReleasedService) -> ReleasedService:
+    limits = member.plan.task_limits if member.plan else {}
+    return replace(member, plan=replace(IN_BATCHES, task_limits=limits))
 
 
 def _holds_room(view: View, service: Service) -> bool:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.settings import quorum, ready, updates
+from core.settings.releases import ORDER_KEY
 from core.settings.routes import valid_routes
 from pyswarm.client.deployment.port_order import published_ports
 from pyswarm.client.deployment.safe_defaults import START_FIRST, STOP_FIRST, has_dependents, obstacles
@@ -24,6 +25,8 @@ def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.T
         )
     if not (ports or opened or _addresses(spec)):
         return ""
+    if plan.get("LacksRoom") and plan.get("Key") == ORDER_KEY:
+        return _announcement(spec, [f"{plan['Why']}. Add memory or a node, or try `order: {START_FIRST}`"])
     if plan.get("LacksRoom"):
         return _announcement(spec, [f"{plan['Why']}. Add a node, or lower `{plan['Key']}`"])
     reasons = obstacles(spec, specs)

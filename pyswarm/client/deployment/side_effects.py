@@ -22,7 +22,7 @@ from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import hazards_of, report
 from pyswarm.client.lookups import filters_for, network_names, specs_of
 from pyswarm.client.stopping import is_job
-from pyswarm.client.texts.plans import Plans, plans_of, runs_twice
+from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of, runs_twice
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
@@ -99,9 +99,11 @@ def announce(
 
     `specs` has all services of the stack.
     """
-    for plan in (plans or {}).values():
+    for name, plan in (plans or {}).items():
         if "Unplaceable" in plan:
             reporter.warn(f"! {plan['Unplaceable']}")
+        if plan.get("MayLackMemory"):
+            reporter.warn(f"! {name}: {MAY_BE_KILLED}: {plan['Why']}. Add memory, or remove `{plan['Key']}`")
     unannounced: Unannounced = set()
     for spec in replaced:
         main = specs.get(main_of(spec) or "", spec)  # a sidecar restarts its whole group

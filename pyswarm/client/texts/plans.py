@@ -8,6 +8,7 @@ from pyswarm.common import api
 
 Plans = Mapping[str, api.UpdatePlan]
 """By the names of the services, in the order of the release."""
+MAY_BE_KILLED = "a new task may be killed for memory, which fails the release"
 BOTH_RUN = "old and new tasks run at the same time: if they must not, as with a scheduler, write `order: stop-first`"
 
 

@@ -242,6 +242,7 @@ class UpdatePlan(TypedDict, total=False):
     Key: str
     Outage: bool
     LacksRoom: bool
+    MayLackMemory: bool
     IsStateful: bool
     Awaits: list[str]
     """The services that must be ready or complete first."""

@@ -9,13 +9,13 @@ from collections import Counter
 import psutil
 from aiohttp import web
 
+from core.linux import cgroups
 from core.settings.engine_needs import NATIVE_LOG_OPTIONS
 from pyswarm.common.http import json_response
 from pyswarm.daemon.native.descriptions import status_of
 from pyswarm.daemon.native.lookup import current_backend
 from pyswarm.daemon.versions import PYSWARM_VERSION
 from pyswarm.daemon.wire.json_types import show_time
-from worker.executor.native import cgroups
 from worker.executor.native.runtime import find_runtime
 from worker.task_errors import TaskError
 

@@ -152,6 +152,7 @@ def _show_plan(member: ReleasedService) -> api.UpdatePlan | None:
         Key=plan.key,
         Outage=plan.has_outage,
         LacksRoom=plan.lacks_room,
+        MayLackMemory=plan.may_lack_memory,
         IsStateful=plan.is_stateful,
         Awaits=list(member.awaits),
         Follows=list(plan.follows),

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from core.settings.releases import ACTIVE, State
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
-from pyswarm.client.texts.plans import plans_of, reason_for, waits_of
+from pyswarm.client.texts.plans import MAY_BE_KILLED, plans_of, reason_for, waits_of
 from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
 from pyswarm.client.texts.watch import evidence_text
 from pyswarm.common import api
@@ -65,6 +65,8 @@ def plan_tables(context: Context, releases: Sequence[api.Release]) -> list[View]
 
 
 def _warning(plan: api.UpdatePlan) -> str:
+    if plan.get("MayLackMemory"):
+        return MAY_BE_KILLED
     return plan.get("Unplaceable", "down while it restarts" if plan.get("Outage") else "")
 
 

@@ -5,8 +5,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from core.linux.cgroups import layout
 from pyswarm.tools.check.findings import Finding, Status, judged, limit_findings
-from worker.executor.native.cgroups import layout
 from worker.executor.native.confinement import apparmor
 from worker.executor.native.confinement.build import INIT_PROGRAM
 from worker.executor.native.confinement.host import this_host

@@ -6,6 +6,7 @@ import pytest
 
 from core.levels import LEVEL_0_5
 from core.model import Release, TaskState, TaskStatus
+from manager.scheduler.memory import MemoryUse
 from pyswarm.client.texts.plans import BOTH_RUN, plan_lines
 from tests.api.stacks.test_side_effects import outages, stack
 from tests.support.commands.docker_cli import Result
@@ -134,3 +135,22 @@ async def test_history_and_explanations_show_the_stored_stop_reason(stack, pyswa
         ("task", "explain", old.id),
     ):
         assert "the node no longer meets its constraints" in (await pyswarm(*command)).stdout
+
+
+@pytest.mark.parametrize(
+    ("deploy", "method", "warning"),
+    [
+        ({}, "stop-first", "! shop_web is down while it restarts: "),
+        ({"update_config": {"order": "start-first"}}, "batches", "! shop_web: a new task may be killed for memory"),
+    ],
+)
+async def test_lack_of_memory_is_announced_with_the_figures(stack, cluster: MemoryCluster, deploy, method, warning):
+    await stack("deploy", web(1, **deploy))
+    available = {node.id: 300 << 20 for node in cluster.store.nodes()}
+    cluster.memory = MemoryUse(available, {task.id: 500 << 20 for task in cluster.store.tasks()})
+    for command in ("plan", "deploy"):
+        result = await stack(command, web(2, **deploy))
+        (line,) = outages(result)
+        assert line.startswith(warning)
+        assert "about 550MiB of memory, and no suitable node has more than 300MiB available. Add memory" in line
+        assert methods(result)[0].startswith(f"shop_web: {method}, because one more task needs")

@@ -2,8 +2,8 @@
 
 import pytest
 
+from core.linux.cgroups import Layout, layout
 from tests.support.contract.sandbox import PURE_CGROUPS, failures
-from worker.executor.native.cgroups import Layout, layout
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from core.linux.cgroups import Layout, layout
 from pyswarm.tools.dev.init import HYBRID_CGROUPS
 from tests.e2e.native.bare_runtime import RUNTIMES, busybox_with
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.native_hosts import CONTAINERS, ended, outcome
-from worker.executor.native.cgroups import Layout, layout
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 

@@ -159,6 +159,9 @@ class FakeController:
     async def started(self) -> None:
         await self._started.wait()
 
+    def mark_proved(self) -> None:
+        pass
+
     def share(self, parts: Collection[str]) -> None:
         self.shared_parts = parts
 

@@ -48,6 +48,7 @@ from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
 from manager.queries.ingress_network import create_ingress_network
 from manager.routing.traffic import ServiceTraffic
+from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.controller_runner import ControllerRunner
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, Store, Transaction, encode_entry
@@ -93,6 +94,7 @@ class MemoryCluster:
         """The IDs of managers that cannot be reached."""
         self.agents = InstantAgents()
         self.replicator = Replicator(self.store, _Settling(self.store, self.clock, self.agents), self.clock)
+        self.memory = UNMEASURED
         self.control = Control(
             self.store,
             self.replicator,
@@ -102,7 +104,11 @@ class MemoryCluster:
             logs=lambda *asked: self.logs(*asked),
             is_suspect=lambda node_id: False,
             invite=lambda node_id, invitation: None,
+            measure_memory=self._measure_memory,
         )
+
+    async def _measure_memory(self, stack: str) -> MemoryUse:
+        return self.memory
 
     def make_ages_steady(self) -> None:
         """Advance the clock, so that the age of a new object in Docker's output does not change for half an hour.

@@ -22,6 +22,7 @@ from core.model import (
 from core.settings.labels import STACK
 from core.settings.releases import Revert
 from manager.control.releases import submission
+from manager.scheduler.memory import UNMEASURED, MemoryUse
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 SAFE_UPDATE = UpdateConfig(monitor=20 * SECOND, order=UpdateOrder.START_FIRST)
@@ -50,11 +51,13 @@ def request_for(*specs: ServiceSpec, **fields: Any) -> ReleaseRequest:
     return ReleaseRequest("shop", options, tuple(map(WantedService, specs)), **fields)
 
 
-def submit(cluster: SmallCluster, request: ReleaseRequest) -> ReleaseResult:
+def submit(cluster: SmallCluster, request: ReleaseRequest, memory: MemoryUse = UNMEASURED) -> ReleaseResult:
     """Check and store a release, like the control API. The controllers do not run yet."""
     release_id = cluster.new_id()
-    submission.check_release(cluster.store.copy()(), release_id, request, cluster.new_id, cluster.now)
-    return cluster.write(lambda tx: submission.submit_release(tx, release_id, request, cluster.new_id, cluster.now))
+    submission.check_release(cluster.store.copy()(), release_id, request, cluster.new_id, cluster.now, memory)
+    return cluster.write(
+        lambda tx: submission.submit_release(tx, release_id, request, cluster.new_id, cluster.now, memory)
+    )
 
 
 def release_of(cluster: SmallCluster, number: int) -> Release:

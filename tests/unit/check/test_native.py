@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from core.linux.cgroups import Layout
 from pyswarm.tools.check import native
 from pyswarm.tools.check.findings import Status
-from worker.executor.native.cgroups import Layout
 from worker.executor.native.confinement.host import this_host
 
 

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from core.linux import priority, systemd
-from worker.executor.native import cgroups
+from core.linux import cgroups, priority, systemd
 from worker.programs import started
 
 MIB = 2**20

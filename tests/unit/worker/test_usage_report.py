@@ -5,10 +5,10 @@ import dataclasses
 import pytest
 
 from core.clock import SECOND
-from core.model import Resources
+from core.model import Resources, Task
 from proto.usage_pb2 import Usage, UsageRequest
 from tests.support.data.tasks import make_task
-from worker.usage.counters import Counters, Interface
+from worker.usage.counters import Counters, Interface, parse_v2
 from worker.usage.report import report, total
 from worker.usage.sample import Machine, Sample, TaskCounters
 from worker.usage.server import _selection
@@ -71,3 +71,10 @@ def test_new_container_has_no_cpu_time_yet():
 @pytest.mark.parametrize(("limits", "expected"), [((1, 2), 3), ((1, 0), 0), ((), 0)])
 def test_sum_has_a_memory_limit_only_if_all_tasks_have_one(limits, expected):
     assert total([Usage(memory_limit=limit) for limit in limits]).memory_limit == expected
+
+
+def test_held_memory_has_shared_memory_but_no_cached_files():
+    stat = "anon 100\nfile 900\nshmem 20\ninactive_file 0"
+    counters = parse_v2(lambda _, name: stat if name == "memory.stat" else "", ())
+    before = Sample(0.0, Machine(1, 0, 0, 0), (TaskCounters(Task(), "container", 0, counters),), 1, Resources())
+    assert report(before, before._replace(at=1.0), each_task=True).tasks[0].held_memory == 120

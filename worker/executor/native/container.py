@@ -5,10 +5,10 @@ import json
 from collections.abc import Callable
 from typing import Any
 
+from core.linux.cgroups import Cgroup
 from core.model import Mount, Task
 from worker.executor.containers import Container
 from worker.executor.health_checks import effective_check
-from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.folder import TaskFolder
 from worker.executor.native.health import Health
 from worker.executor.native.records import Record, State, Status

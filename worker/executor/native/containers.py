@@ -16,6 +16,7 @@ from typing import Any
 from core.clock import SECOND
 from core.faults import keep_running
 from core.files import make_private_folder
+from core.linux.cgroups import Cgroup
 from core.logs import logger
 from core.model import LogOptions, MountType, RunOptions, Task
 from core.settings.defaults import grace_period
@@ -31,7 +32,6 @@ from worker.executor.containers import (
     unhealthy_error,
 )
 from worker.executor.native import checks, logs, sidecars
-from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.confinement.config import check_native
 from worker.executor.native.container import Listener, NativeContainer
 from worker.executor.native.folder import TaskFolder

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from core.linux.cgroups import Layout, layout
 from core.model import ContainerSpec
-from worker.executor.native.cgroups import Layout, layout
 from worker.executor.native.confinement import apparmor
 from worker.executor.native.confinement.security import has_no_new_privileges
 from worker.task_errors import TaskError

@@ -16,9 +16,10 @@ from manager.queries.constraints import matches
 from manager.queries.members import taken_nodes
 from manager.queries.nodes import is_usable
 from manager.queries.releases import changed_services, unpacked
-from manager.queries.sidecars import shares_of
+from manager.queries.sidecars import shares_of, tasks_beside
 from manager.queries.tasks import example_task, has_old_sidecar, has_old_spec, in_order, is_live, replicas_of
 from manager.scheduler.dry_run import Demand
+from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.scheduler.requirements import Requirements, current_requirements
 from manager.scheduler.sidecars import joint_requirements
 from manager.state.store import Slot, View, slot_of
@@ -36,7 +37,8 @@ class Step(NamedTuple):
 class GroupChange:
     """The change of a main service and its sidecars, which are replaced together."""
 
-    def __init__(self, view: View, release: Release, name: str) -> None:
+    def __init__(self, view: View, release: Release, name: str, memory: MemoryUse = UNMEASURED) -> None:
+        self._held = memory.held
         self.view = view
         self.release = release
         self.name = name
@@ -86,8 +88,13 @@ class GroupChange:
     @cached_property
     def steps(self) -> list[Step]:
         """The starts of all new tasks. Those in new slots come first, because they wait for no update."""
-        added = [Step(self._demand(slot), None) for slot in self._slots if slot not in self.old_tasks]
-        return added + [Step(self._demand(slot_of(task)), task) for task in self.replaced]
+        added = [self._step(slot, None) for slot in self._slots if slot not in self.old_tasks]
+        return added + [self._step(slot_of(task), task) for task in self.replaced]
+
+    @cached_property
+    def memory(self) -> int:
+        """The bytes that all new tasks will probably hold."""
+        return sum(step.new.memory for step in self.steps)
 
     @cached_property
     def replaced(self) -> list[Task]:
@@ -127,6 +134,27 @@ class GroupChange:
             return list(by_value[len(present) - wanted :])
         free = (slot for slot in count(1) if slot not in present)
         return [*sorted(present), *islice(free, wanted - len(present))]
+
+    @cached_property
+    def _expected_memory(self) -> dict[Slot, int]:
+        """What the old task and sidecars of each slot hold, but no more than their new limits allow."""
+        resources = {service.id: service.spec.task.resources for service in self.services}
+        limits = {key: item.limits.memory_bytes for key, item in resources.items() if item and item.limits}
+
+        def expected(task: Task) -> int:
+            held = self._held.get(task.id, 0)
+            return min(held, limits.get(task.service_id) or held)
+
+        groups = {slot: (task, *tasks_beside(self.view, task)) for slot, task in self.old_tasks.items()}
+        return {slot: sum(map(expected, group)) for slot, group in groups.items()}
+
+    @cached_property
+    def _mean_memory(self) -> int:
+        return sum(self._expected_memory.values()) // max(1, len(self.old_tasks))
+
+    def _step(self, slot: Slot, old: Task | None) -> Step:
+        memory = self._expected_memory.get(slot, self._mean_memory)
+        return Step(self._demand(slot)._replace(memory=memory), old)
 
     def _demand(self, slot: Slot) -> Demand:
         task = example_task(self.service)

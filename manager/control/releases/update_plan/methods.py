@@ -16,7 +16,7 @@ from core.model import (
 )
 from core.model.releases import UpdatePlan
 from core.settings import updates, volumes
-from core.settings.releases import Method, Revert
+from core.settings.releases import ORDER_KEY, Method, Revert
 from core.settings.service import settings_of
 from manager.control.releases.update_plan.changes import GroupChange
 from manager.orchestrator.update_status import is_unfinished
@@ -30,8 +30,6 @@ from manager.routing.ports import ports_of
 from manager.storage.volumes.problems import exclusive_after_update
 from manager.trials.canary_checks import shared_change
 from manager.trials.status import needs_canary
-
-_ORDER = "deploy.update_config.order"
 
 
 class _Rule(NamedTuple):
@@ -74,7 +72,7 @@ def _against_overlap(change: GroupChange) -> Iterator[_Rule]:
         for name in exclusive_after_update(view, member):
             yield _Rule(f"volume {name} allows one writer", volumes.SHARING)
     if reason := why_stateful(view, service, change.release):
-        yield _Rule(reason, _ORDER, is_stateful=True)
+        yield _Rule(reason, ORDER_KEY, is_stateful=True)
     if asks_to_start_first(view, service, change.release.is_rollback):
         return
     # The order is stop-first. The remaining rules say why start-first is not the service's default.
@@ -82,10 +80,10 @@ def _against_overlap(change: GroupChange) -> Iterator[_Rule]:
         yield from _exclusive_needs(member.spec)
     ports = settings_of(service.spec).ready.ports
     if ports is None:
-        yield _Rule("its readiness is not checked", _ORDER)
+        yield _Rule("its readiness is not checked", ORDER_KEY)
     if not ports:
         yield _Rule("it names no port, so it may be a worker that must not run twice", "expose")
-    yield _Rule("its order is stop-first", "deploy.rollback_config.order" if change.release.is_rollback else _ORDER)
+    yield _Rule("its order is stop-first", "deploy.rollback_config.order" if change.release.is_rollback else ORDER_KEY)
 
 
 def _exclusive_needs(spec: ServiceSpec) -> Iterator[_Rule]:
@@ -97,7 +95,7 @@ def _exclusive_needs(spec: ServiceSpec) -> Iterator[_Rule]:
     if "host" in task.node_networks:
         yield _Rule("it uses the host's network", "network_mode")
     if options.devices or options.gpus or (reserved and reserved.generic):
-        yield _Rule("it uses a device", _ORDER)
+        yield _Rule("it uses a device", ORDER_KEY)
     if task.placement and task.placement.max_replicas:
         yield _Rule("its tasks on a node are limited", "deploy.placement.max_replicas_per_node")
     if is_ordered(spec):
@@ -106,7 +104,7 @@ def _exclusive_needs(spec: ServiceSpec) -> Iterator[_Rule]:
         labels = mount.volume.labels if mount.volume else {}
         is_shared = volumes.settings_of(labels).sharing is volumes.Sharing.ALL
         if mount.source and not (mount.read_only or mount.files or is_shared):
-            yield _Rule(f"it can write to {mount.source}", _ORDER)
+            yield _Rule(f"it can write to {mount.source}", ORDER_KEY)
 
 
 def _against_switch(change: GroupChange, before: Service) -> Iterator[_Rule]:

@@ -15,17 +15,18 @@ from manager.queries.nodes import name_of_node
 from manager.queries.releases import changed_services, unpacked
 from manager.queries.tasks import example_task
 from manager.scheduler.dry_run import Demand, why_no_node
+from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
 
 
-def with_plans(view: View, release: Release) -> Release:
+def with_plans(view: View, release: Release, memory: MemoryUse) -> Release:
     """Return the release with a plan for each service that it changes or restarts, in an order that has room."""
     wanted = unpacked(release.specs).wanted
     names = dict.fromkeys(main_name(wanted[item.name]) for item in changed_services(release) if item.name in wanted)
-    changes = [GroupChange(view, release, name) for name in names if name in wanted]
+    changes = [GroupChange(view, release, name, memory) for name in names if name in wanted]
     wished = {change: replace(method_for(change), unplaceable=_unplaceable(change)) for change in changes}
     plans: dict[str, UpdatePlan] = {}
-    for change, plan in fitted(view, release, wished).items():
+    for change, plan in fitted(view, release, wished, memory).items():
         plans |= {member.name: _of_sidecar(change, plan) for member in change.members}
         plans[change.name] = plan
         for service in change.services:
@@ -48,7 +49,7 @@ def method_of(view: View, release: Release, member: ReleasedService) -> str:
 
 def _of_sidecar(change: GroupChange, plan: UpdatePlan) -> UpdatePlan:
     why = f"it is a sidecar of {change.name}" if plan.method else ""
-    return replace(plan, why=why, key="", unplaceable="")
+    return replace(plan, why=why, key="", unplaceable="", may_lack_memory=False, task_limits={})
 
 
 def _unplaceable(change: GroupChange) -> str:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from core.model import Release, ServiceSpec
 from core.settings.releases import State
 from manager.control.releases.steps import cancel_release
+from tests.support.cluster_sim.mixed.memory import Memory
 from tests.support.cluster_sim.mixed.mistakes import with_mistake
 from tests.support.cluster_sim.mixed.project import Project, Table
 from tests.support.cluster_sim.mixed.specs import API, STACK, WEB, WORKER
@@ -16,7 +17,8 @@ OTHERS = ("cancel", "scale")
 
 
 class Developers:
-    def __init__(self, world: MixedWorld, project: Project) -> None:
+    def __init__(self, world: MixedWorld, project: Project, memory: Memory) -> None:
+        self._memory = memory
         self._world = world
         self._cluster = world.cluster
         self._rng = world.choices
@@ -42,12 +44,12 @@ class Developers:
         newest = self._world.newest_release().number
         number = self._rng.randrange(newest) if self._has_second_version() else 1
         self._story.tell(f"user: stack rollback {number or ''}")
-        submit(self._cluster, request_for(is_rollback=True, rollback_to=number))
+        submit(self._cluster, request_for(is_rollback=True, rollback_to=number), self._memory.measure())
 
     def restart(self) -> None:
         names = self._rng.choice([(), (self._pick_server(),)])
         self._story.tell(f"user: restart {' '.join(names)}")
-        submit(self._cluster, request_for(is_restart=True, restarted=names))
+        submit(self._cluster, request_for(is_restart=True, restarted=names), self._memory.measure())
 
     def cancel(self) -> None:
         self._story.tell("user: stack cancel")
@@ -73,4 +75,4 @@ class Developers:
 
     def _send(self, services: dict[str, Table], changed: list[str], remark: str = "") -> None:
         self._story.tell(f"user: deploy version {self._project.version} of {', '.join(changed) or 'nothing'}{remark}")
-        submit(self._cluster, self._project.request(services))
+        submit(self._cluster, self._project.request(services), self._memory.measure())

@@ -13,6 +13,7 @@ from pyswarm.client.compose.document import StackError
 from tests.support.cluster_sim.mixed import developers, faults, operators
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.announcements import Announcements
+from tests.support.cluster_sim.mixed.memory import Memory
 from tests.support.cluster_sim.mixed.polling import fewer_polls
 from tests.support.cluster_sim.mixed.project import Project
 from tests.support.cluster_sim.mixed.release_rules import ReleaseRules
@@ -35,11 +36,15 @@ _REFUSALS = (FailedPrecondition, InvalidArgument, NotFound, ServiceRefused, Stac
 
 
 class MixedSimulation:
-    """Each tenth seed has only good releases and many stalls, and each twentieth also has long stalls."""
+    """Each tenth seed has only good releases and many stalls, and each twentieth also has long stalls.
+
+    In another tenth, the nodes have little memory.
+    """
 
     def __init__(self, seed: int) -> None:
         self._has_only_stalls = seed % 10 == 9
         self._has_long_stalls = seed % 20 == 19
+        self._seed = seed
         self._rng = rng = Random(seed)
         project = Project(rng)
         nodes = 4 if "store" in project.services else 3
@@ -49,7 +54,8 @@ class MixedSimulation:
         self._story.tell(f"{nodes} nodes with {spare} spare CPUs; {'; '.join(project.features)}")
         announcements = Announcements(world)
         self._addresses = Addresses(world)
-        self._developers = developers.Developers(world, project)
+        self._memory = Memory(world)
+        self._developers = developers.Developers(world, project, self._memory)
         self._operators = operators.Operators(world, announcements)
         self._faults = faults.Faults(world)
         self._serving = ServingRules(world, self._addresses, announcements, self._faults)
@@ -72,6 +78,8 @@ class MixedSimulation:
 
     def _run_steps(self) -> None:
         self._deploy_first_version()
+        if self._seed % 10 == 4:
+            self._memory.make_tight(Random(self._seed))
         actions = self._choose_actions()
         for _ in range(_ROUNDS):
             if self._has_only_stalls:
@@ -111,6 +119,7 @@ class MixedSimulation:
             return
         for _ in range(rng.randint(1, 5) if actions else 0):
             self._world.run(rng.expovariate(1 / rng.choice([3, 15])))
+            self._memory.is_disturbed = True
             self._act(rng.choice(actions))
         self._world.run(rng.uniform(0, 20))
         if rng.random() < 0.5:

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from core.clock import SECOND
+from core.linux.cgroups import layout
 from core.model import ContainerSpec, HealthCheck, Mount, MountType, PortConfig, Task, TaskSpec
 from worker.executor.health_checks import command_of, effective_check
 from worker.executor.native import health, process
-from worker.executor.native.cgroups import layout
 from worker.executor.native.health import CheckResult, Health, HealthStatus
 from worker.executor.native.monitor import exit_code_of, runtime_error
 from worker.executor.native.process import ProcessId

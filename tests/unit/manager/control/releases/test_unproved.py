@@ -1,10 +1,16 @@
 """Which tasks are the first to die for memory, and for how long."""
 
-from core.settings.releases import State
+from dataclasses import replace
+
+import pytest
+
+from core.model import Availability, NodeSpec, Shortage, TaskState
+from core.settings.releases import Cause, State
 from manager.dispatcher.assignments import NodeAssignments
 from manager.queries.tasks import is_live
 from tests.support.memory.releases import migration
 from tests.unit.manager.control.releases.site import Site, app
+from worker.task_errors import ExitError
 
 
 def unproved(site: Site) -> list[str]:
@@ -13,6 +19,7 @@ def unproved(site: Site) -> list[str]:
 
 def switched() -> Site:
     site = Site()
+    site.change_node("node-1", spec=NodeSpec(availability=Availability.PAUSE))
     site.deploy(app("web", "web:1"))
     site.send(app("web", "web:2"))
     site.run(3)
@@ -57,3 +64,30 @@ def test_node_receives_the_mark_and_its_end():
     assert sent() == [True]
     site.finish(2)
     assert sent() == [False]
+
+
+def kill(site: Site, image: str) -> None:
+    task = next(task for task in site.store.tasks() if task.spec.container.image == image and is_live(task))
+    error = str(ExitError(137, "its node ran out of memory (OOM)"))
+    status = replace(task.status, timestamp=site.now, state=TaskState.FAILED, err=error, shortage=Shortage.MEMORY)
+    site.report_status(task.node_id, task.id, status)
+
+
+def test_kill_of_a_new_task_fails_the_release_with_this_cause():
+    site = switched()
+    kill(site, "web:2")
+    release = site.finish(2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.OUT_OF_MEMORY)
+    assert "`order: stop-first`" in release.cause.message
+
+
+@pytest.mark.parametrize("new_task_fails", [False, True])
+def test_killed_old_task_restarts_only_for_a_revert(new_task_fails: bool):
+    site = switched()
+    kill(site, "web:1")
+    site.run(10)
+    assert site.running_images("web") == ["web:2"]
+    if new_task_fails:
+        kill(site, "web:2")
+    site.finish(2)
+    assert site.running_images("web") == ["web:1" if new_task_fails else "web:2"]

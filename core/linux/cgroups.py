@@ -140,3 +140,28 @@ def _text(path: Path) -> str:
         return path.read_text()
     except OSError:
         return ""
+
+
+def parse_groups(text: str, container_id: str) -> dict[str, str]:
+    """Return the container's cgroup for each controller, from /proc/PID/cgroup. In cgroup v2, the key is ''.
+
+    The result is empty if the process does not belong to the container. If the process is in a group inside the
+    container's group, the result has the container's group.
+    """
+    found: dict[str, str] = {}
+    for line in text.splitlines():
+        _, controllers, path = line.split(":", 2)
+        before, separator, after = path.partition(container_id)
+        if separator:
+            group = before + container_id + after.partition("/")[0]
+            found |= dict.fromkeys(controllers.split(","), group)
+    return found
+
+
+def cgroup_of(pid: int, container_id: str) -> Cgroup | None:
+    """Return the group of the container with this process; None if the container has ended."""
+    with suppress(OSError):
+        groups = parse_groups(Path(f"/proc/{pid}/cgroup").read_text(), container_id)
+        if path := groups.get("memory") or groups.get(""):
+            return Cgroup(path)
+    return None

@@ -1,12 +1,13 @@
 """Reads, freezes, empties and removes the cgroup that the runtime has created for a container.
 
-The groups are outside systemd's units, so systemd stops no container when it stops the daemon.
+The native executor's groups are outside systemd's units, so systemd stops no container when it stops the daemon.
 """
 
 import errno
 import os
 import signal
 import time
+from collections import Counter
 from contextlib import suppress
 from enum import Enum
 from functools import cache
@@ -16,6 +17,7 @@ from typing import NamedTuple
 from core.linux.pids import machine_limit
 
 ROOT = Path("/sys/fs/cgroup")
+_PROCESSES = Path("/proc")
 _SECONDS = 10.0
 """The time that processes have to freeze or to die. They cannot while they wait for a disk."""
 _POLL_SECONDS = 0.005
@@ -54,7 +56,7 @@ class Cgroup:
     @property
     def freezer(self) -> Freezer:
         name, thawed, frozen = ("cgroup.freeze", "0", "1") if self._is_v2 else ("freezer.state", "THAWED", "FROZEN")
-        return Freezer(self._folder("freezer") / name, thawed, frozen)
+        return Freezer(self.folder("freezer") / name, thawed, frozen)
 
     @property
     def parent(self) -> "Cgroup":
@@ -62,24 +64,33 @@ class Cgroup:
 
     def limit_pids(self) -> None:
         """Keep some of the machine's process ids for processes outside the group, unless it has a limit already."""
-        limit = self._folder("pids") / "pids.max"
+        limit = self.folder("pids") / "pids.max"
         with suppress(OSError):  # the machine may lack this controller
             if limit.read_text().strip() == "max":
                 limit.write_text(str(int(machine_limit() * _SHARE_OF_PIDS)))
 
     def pids(self) -> list[int]:
         """Return the processes in the group and in the groups inside it."""
-        groups = (Path(group) for group, _, _ in os.walk(self._folder("freezer")))
+        groups = (Path(group) for group, _, _ in os.walk(self.folder("freezer")))
         return [int(pid) for group in groups for pid in _text(group / "cgroup.procs").split()]
 
     def had_oom_kill(self) -> bool:
         """Return whether the kernel has killed a process of the group for lack of memory."""
-        events = _text(self._folder("memory") / ("memory.events" if self._is_v2 else "memory.oom_control"))
+        events = _text(self.folder("memory") / ("memory.events" if self._is_v2 else "memory.oom_control"))
         return any(line.startswith("oom_kill ") and line != "oom_kill 0" for line in events.splitlines())
+
+    def held_memory(self) -> int:
+        """Return the bytes in memory and swap that only the end of the processes frees, so without the page cache."""
+        folder = self.folder("memory")
+        sizes = Counter({name: int(size) for name, size in map(str.split, _text(folder / "memory.stat").splitlines())})
+        if not self._is_v2:
+            return sizes["total_rss"] + sizes["total_shmem"] + sizes["total_swap"]
+        swap = int(_text(folder / "memory.swap.current") or 0) - sizes["swapcached"]
+        return sizes["anon"] + sizes["shmem"] + sizes["pagetables"] + sizes["kernel_stack"] + swap
 
     def is_frozen(self) -> bool:
         if self._is_v2:
-            return "frozen 1" in _text(self._folder("freezer") / "cgroup.events")
+            return "frozen 1" in _text(self.folder("freezer") / "cgroup.events")
         return _text(self.freezer.path).startswith("FROZEN")
 
     def freeze(self) -> None:
@@ -100,7 +111,7 @@ class Cgroup:
         """Kill all processes, and remove the group. Raises OSError if some do not die in time."""
         end = time.monotonic() + _SECONDS
         while True:
-            self._kill()
+            self.kill()
             try:
                 for top in self._folders():
                     for group, _, _ in os.walk(top, topdown=False):
@@ -117,21 +128,26 @@ class Cgroup:
             with suppress(OSError):
                 folder.rmdir()
 
-    def _kill(self) -> None:
+    def kill(self) -> None:
+        """Kill all processes, without waiting for their end."""
+        if self._is_v2:
+            with suppress(OSError):  # the file needs Linux 5.14
+                (self.folder("") / "cgroup.kill").write_text("1")
+                return
         if pids := self.pids():
             for pid in filter(None, pids):  # 0 is a process of another pid namespace
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             self.thaw()  # with v1, a frozen process does not die
 
-    def _folder(self, controller: str) -> Path:
+    def folder(self, controller: str) -> Path:
         return (ROOT if self._is_v2 else ROOT / controller) / self.path.lstrip("/")
 
     def _folders(self) -> list[Path]:
         """Return the group in each mounted hierarchy."""
         if self._is_v2:
-            return [self._folder("")]
-        return [self._folder(members.parent.name) for members in ROOT.glob("*/cgroup.procs")]
+            return [self.folder("")]
+        return [self.folder(members.parent.name) for members in ROOT.glob("*/cgroup.procs")]
 
 
 def _text(path: Path) -> str:
@@ -161,7 +177,7 @@ def parse_groups(text: str, container_id: str) -> dict[str, str]:
 def cgroup_of(pid: int, container_id: str) -> Cgroup | None:
     """Return the group of the container with this process; None if the container has ended."""
     with suppress(OSError):
-        groups = parse_groups(Path(f"/proc/{pid}/cgroup").read_text(), container_id)
+        groups = parse_groups((_PROCESSES / f"{pid}/cgroup").read_text(), container_id)
         if path := groups.get("memory") or groups.get(""):
             return Cgroup(path)
     return None

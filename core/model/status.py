@@ -322,6 +322,8 @@ class TaskStatus:
     """Whether other containers have kept sending requests on open connections since the switch to new tasks."""
     has_room_for_spare: bool = False
     """With `has_pool`: whether the node has free memory for another such task."""
+    evicted_memory: int = 0
+    """The bytes that the task used, if its node has ended it for lack of memory; else 0."""
 
     @property
     def killed_after(self) -> int:

@@ -74,14 +74,15 @@ def failures(view: View, service: Service, now: int) -> Iterator[Finding]:
 
 
 def next_try(view: View, task: Task, now: int) -> str:
-    """Return the end of a message that says for how long a rejected task backs off; empty if it does not."""
+    """Return the end of a message that says for how long a failed task backs off; empty if it does not."""
     service = view.service(task.service_id)
     if service is None or not is_wanted(task):
         return ""
-    wait = backoff_end(view, service, task) - now
+    wait = backoff_end(view, service, task, now) - now
     if wait <= 0:
         return ""
-    return f"; after repeated rejections, the next try waits for {whole_seconds(wait)}, or for an update of the service"
+    cause = "lack of memory" if task.status.evicted_memory else "rejections"
+    return f"; after repeated {cause}, the next try waits for {whole_seconds(wait)}, or for an update of the service"
 
 
 def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:

@@ -7,7 +7,7 @@ from core.model import ContainerSpec, Service, Task, TaskState, TeamSpec
 from core.settings import kills
 from core.settings.defaults import grace_period
 from core.settings.teams import limits_of
-from core.units import format_duration
+from core.units import format_duration, format_size
 from manager.diagnosis.remedies import failed_at, lacked_host_memory, remedy
 from manager.queries.finding import Code, Finding, Severity
 from manager.queries.tasks import host_of, label_of, newest
@@ -38,18 +38,18 @@ def of_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
 
 
 def of_memory_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
-    """Yield a finding if a node has recently killed one of the service's tasks to get memory, until a limit is set.
-
-    The kernel kills the largest process, so this service has most probably caused the shortage.
-    """
-    if limits_of(TeamSpec(), service.spec.task).memory_bytes:
-        return
+    """Yield a finding if a node has recently killed a task of the service for memory, until its limit changes."""
+    limit = limits_of(TeamSpec(), service.spec.task).memory_bytes
     failed = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.FAILED)
     killed = [task for task in failed if now - failed_at(task) < RECENT and lacked_host_memory(view, task)]
+    killed = [task for task in killed if limits_of(TeamSpec(), task.spec).memory_bytes == limit]
     if not killed:
         return
     task = max(killed, key=failed_at)
-    message = f"{host_of(view, task)} ran out of memory, and killed its largest process, in {label_of(view, task)}"
+    action = f"killed its largest process, in {label_of(view, task)}"
+    if task.status.evicted_memory:
+        action = f"ended {label_of(view, task)}, which used {format_size(task.status.evicted_memory)}"
+    message = f"{host_of(view, task)} ran out of memory, and {action}"
     words, command = remedy(view, task)
     yield Finding(Code.OUT_OF_MEMORY, Severity.WARNING, message, words, command=command)
 

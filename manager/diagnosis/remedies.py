@@ -91,6 +91,7 @@ _KEYS_IN_FILE = {
 }
 """The keys that replace these commands for a stack's service, because its next deployment would undo them."""
 _OUT_OF_MEMORY = Remedy("the service has no memory limit, so {host} probably lacks memory; to set one", _SET_MEMORY)
+_EVICTED = Remedy("give {host} more memory, or limit the service to what the node can spare", _SET_MEMORY)
 _OOM = "(OOM)"
 _POWER_LOSS = "its host lost power or was restarted"
 _REMOVED = "was removed, but not by pyswarm"
@@ -193,7 +194,7 @@ def reason_of(task: Task) -> str:
         return task.status.err or _ENDING_COMMAND
     meaning = _EXIT_CODES.get(task.status.err.removeprefix("task: non-zero exit "))
     reason = f"{task.status.err}, which usually means {meaning}" if meaning else task.status.err
-    if task.status.shortage:
+    if task.status.shortage and not task.status.evicted_memory:
         reason += f"; its node lacked {named([task.status.shortage])}"
     return reason
 
@@ -298,13 +299,17 @@ def exceeded_default(view: View, task: Task) -> str:
 
 
 def lacked_host_memory(view: View, task: Task) -> bool:
-    """Return whether the kernel has killed the task for lack of memory, although the task had no limit."""
+    """Return whether the task was killed because its node lacked memory, and not for exceeding a limit."""
+    if task.status.evicted_memory:
+        return True
     if _template(task) is not _OUT_OF_MEMORY:
         return False
     return not limits_of(TeamSpec(), task.spec).memory_bytes and not exceeded_default(view, task)
 
 
 def _template(task: Task) -> str | Remedy:
+    if task.status.evicted_memory:
+        return _EVICTED
     if was_stopped_by_engine(task):
         return _CHECK_THE_ENGINE
     if task.status.state is TaskState.COMPLETE and not task.status.err:

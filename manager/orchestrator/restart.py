@@ -82,11 +82,11 @@ def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: i
     """Set the desired state of an ended task to SHUTDOWN, and replace the task if the policy allows.
 
     A task can fail before its own restart delay is over, for example while its image is pulled. Then, and during the
-    backoff of a rejected task, change nothing, and return the time (ns) at which to call this function again. Otherwise
+    backoff of a failed task, change nothing, and return the time (ns) at which to call this function again. Otherwise
     return None.
     """
     service = service_for(service, task)
-    time = backoff_end(tx, service, task)
+    time = backoff_end(tx, service, task, now)
     if task.desired_state < TaskState.RUNNING and not is_dirty(tx, task, service):
         time = max(time, delay_end(tx, service, task, now))
     if time > now:

@@ -14,12 +14,12 @@ from manager.queries.impairments import hang_of
 from manager.queries.paths import is_only_place
 from manager.queries.pressure import never_started, shortages_of
 from manager.queries.releases import active_release
-from manager.queries.tasks import is_wanted, may_have, service_for, was_rejected
+from manager.queries.tasks import END_OF_STREAK, is_wanted, may_have, run_time, service_for, was_rejected
 from manager.queries.unnamed import has_unnamed_data
 from manager.queries.update_order import has_local_data, may_run_twice
 from manager.queries.waits import is_irreplaceable
 from manager.scheduler.verdicts import objections_on
-from manager.state.store import View
+from manager.state.store import PENDING, View
 from manager.state.store.level import level_of
 
 _RETRIES = 1
@@ -27,6 +27,8 @@ _RETRIES = 1
 _RETRIES_AFTER_FULL_DISK = 2
 _FIRST_BACKOFF = 2 * SECOND
 _LONGEST_BACKOFF = 60 * SECOND
+_FIRST_MEMORY_BACKOFF = 15 * SECOND
+_LONGEST_MEMORY_BACKOFF = 300 * SECOND
 _MAX_DOUBLINGS = 10
 _MAX_NODES_BEFORE_BACKOFF = 50
 """With the default restart delay, the scheduler forgets the first rejections soon after this many."""
@@ -63,20 +65,32 @@ def is_stuck(view: View, task: Task) -> bool:
     return _fits_elsewhere(view, service, task)
 
 
-def backoff_end(view: View, service: Service, task: Task) -> int:
-    """Return the time (ns) before which a rejected task is not replaced; 0 if it has no backoff.
+def backoff_end(view: View, service: Service, task: Task, now: int) -> int:
+    """Return the time (ns) before which a failed task is not replaced; 0 if it has no backoff.
 
-    The backoff begins when each eligible node has had its try. It delays no task that a node accepts.
+    The backoff of rejected tasks begins when each eligible node has had its try.
     """
-    if not was_rejected(task) or task.spec_version != service_for(service, task).spec_version:
+    if not was_rejected(task) and not _ran_out_of_memory_again(task):
+        return 0
+    if task.spec_version != service_for(service, task).spec_version:
         return 0
     policy = task.spec.restart or RestartPolicy()
     if policy.max_attempts or policy.condition is RestartCondition.NONE:
         return 0  # the policy ends the tries
+    if task.status.evicted_memory:
+        ended_at = now if task.meta.version == PENDING else task.meta.updated_at
+        wait = _FIRST_MEMORY_BACKOFF << min(_streak_of(task).count - 1, _MAX_DOUBLINGS)
+        return ended_at + min(wait, _LONGEST_MEMORY_BACKOFF)
     repeats = _streak_of(task).rejections - _eligible_nodes(view, service, task)
     if repeats < 0:
         return 0
     return task.meta.created_at + min(_FIRST_BACKOFF << min(repeats, _MAX_DOUBLINGS), _LONGEST_BACKOFF)
+
+
+def _ran_out_of_memory_again(task: Task) -> bool:
+    """Return whether nodes have ended both the task and, shortly before, its predecessor for lack of memory."""
+    has_repeated = bool(task.status.evicted_memory and _streak_of(task).last.evicted_memory)
+    return has_repeated and run_time(task.status) < END_OF_STREAK
 
 
 def _streak_of(task: Task) -> FailureStreak:

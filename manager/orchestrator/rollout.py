@@ -501,4 +501,4 @@ def _retry_time(check: SlotCheck) -> int:
     if not failed:
         return check.now
     delay_end = max(task.meta.updated_at or check.now for task in failed) + delay_of(check.service)
-    return max(delay_end, backoff_end(check.tx, check.service, in_order(failed)[-1]))
+    return max(delay_end, backoff_end(check.tx, check.service, in_order(failed)[-1], check.now))

@@ -47,7 +47,7 @@ class Code(StrEnum):
     KILLED = "killed"
     """In the last 15 minutes, a task was killed because it had not stopped within its grace period."""
     OUT_OF_MEMORY = "out-of-memory"
-    """In the last 15 minutes, a node ran out of memory, and its kernel killed a task without a memory limit."""
+    """In the last 15 minutes, a node ran out of memory, and it or its kernel ended a task."""
     STARTING = "starting"
     """Tasks have a node, but do not run yet."""
     NOT_READY = "not-ready"

@@ -37,7 +37,7 @@ UNMET_CONSTRAINTS = "assigned node no longer meets constraints"
 LOST_RESOURCES = "assigned node no longer has the reserved resources"
 LOST_ENCRYPTION = "assigned node can no longer encrypt networks"
 NODE_HANGS = "assigned node has a disk or an engine that hangs"
-_END_OF_STREAK = 600 * SECOND
+END_OF_STREAK = 600 * SECOND
 """A task that fails after it has run for this time (ns) begins a new streak of failures."""
 _BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
@@ -348,7 +348,7 @@ def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
     if not ended_by_itself(task) or task.spec != new.spec or task.job_iteration != new.job_iteration:
         return new
     earlier = task.failures
-    if earlier is None or run_time(task.status) >= _END_OF_STREAK:
+    if earlier is None or run_time(task.status) >= END_OF_STREAK:
         earlier = FailureStreak(since=min(task.status.timestamp, now), first_id=task.id)
     streak = replace(
         earlier,

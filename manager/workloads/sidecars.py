@@ -173,7 +173,7 @@ def _restart_time(tx: Transaction, service: Service, task: Task, main: Task, now
         # An agent stops the sidecars of a main task that ends, and may report the main task's end later.
         return (task.meta.updated_at or now) + stop_limit(main)
     earliest = delay_end(tx, service, task, now) if task.desired_state is TaskState.READY else now
-    return max(earliest, backoff_end(tx, service, task))
+    return max(earliest, backoff_end(tx, service, task, now))
 
 
 def _must_wait(service: Service, main: Task) -> bool:

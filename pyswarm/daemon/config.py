@@ -45,6 +45,8 @@ class DaemonConfig:
     """What runs the tasks: one of `EXECUTORS`."""
     cgroup_parent: str = DEFAULT_CGROUP_PARENT
     """The cgroup that contains the cgroups of the native executor's containers."""
+    memory_eviction: bool = True
+    """Whether the node ends a build step or a task when it runs out of memory."""
 
     @property
     def native_socket(self) -> Path | None:

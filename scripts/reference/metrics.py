@@ -62,7 +62,7 @@ def blocks() -> Iterator[str]:
 
 def _of_node(manager: object) -> list[Metric]:
     node: Any = SimpleNamespace(
-        manager=manager, connected=True, early_ends={}, kills={}, repairs={}, blocked_peers=0, disks={}
+        manager=manager, connected=True, early_ends={}, kills={}, evictions={}, repairs={}, blocked_peers=0, disks={}
     )
     return list(NodeCollector(node).collect())
 

@@ -84,6 +84,7 @@ PURE_MODULES = {
     "raft/guard": "*",
     "worker": "listeners",
     "worker/engine_calls": "allowed network_names terminal_size",
+    "worker/eviction": "rules",
     "worker/executor": "labels machine payload pull_policy sharing",
     "worker/executor/docker": "config describe health logs run_options sidecars",
     "worker/executor/native": "health",

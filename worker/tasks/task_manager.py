@@ -13,6 +13,7 @@ from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
 from core.settings.service import settings_of
 from core.settings.teams import limits_of
+from core.units import format_size
 from worker.executor import Controller, machine
 from worker.executor.containers import StartError
 from worker.task_errors import BlockedError, ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
@@ -46,6 +47,8 @@ class TaskManager:
         self.task = task
         self.status = status
         self.controller = controller
+        self.evicted_memory = 0
+        """The memory watch sets `TaskStatus.evicted_memory` here, before it kills the task's processes."""
         controller.on_readiness = self._report_readiness
         controller.on_health = self._report_health
         controller.on_write = self._report_write
@@ -223,10 +226,16 @@ class TaskManager:
     def _fail(self, reason: str, error: Exception) -> None:
         """Report the task's failure, with the facts by which the managers judge whether the node has caused it."""
         shortage = self._shortage()
-        if isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
+        if self.evicted_memory:
+            shortage = Shortage.MEMORY
+            reason = (
+                f"its node ran out of memory (OOM), and ended this task, which used {format_size(self.evicted_memory)}"
+            )
+        elif isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
             shortage = Shortage.MEMORY  # the kill has freed the memory, so no measurement shows this
             reason = str(ExitError(error.code, "its node ran out of memory (OOM)"))
         status = machine.failed(self.status, reason, self.controller.observed, self._clock.now())
+        status = replace(status, evicted_memory=self.evicted_memory)
         self._set_status(replace(status, shortage=shortage, start_failed=isinstance(error, StartError)))
 
     def _report_delay(self, step: machine.Step, reason: str) -> None:

@@ -21,13 +21,13 @@ class Meter:
     async def sample(self, wanted: Callable[[Task], bool] = lambda task: True) -> Sample:
         """Read the counters of the `wanted` tasks."""
         unfinished = [manager for manager in self._tasks() if manager.status.state <= TaskState.RUNNING]
-        running = [(manager, container) for manager in unfinished if (container := _container(manager)) is not None]
+        running = [(manager, container) for manager in unfinished if (container := container_of(manager)) is not None]
         requested = [
             (manager.task, manager.status.started_at, container)
             for manager, container in running
             if wanted(manager.task)
         ]
-        reserved = _reserved(manager.task for manager in unfinished)
+        reserved = reserved_by(manager.task for manager in unfinished)
         at, machine, tasks = await asyncio.to_thread(self._read, requested)
         return Sample(at, machine, tasks, len(running), reserved)
 
@@ -43,7 +43,7 @@ class Meter:
         return time.monotonic(), read_machine(), tasks
 
 
-def _reserved(tasks: Iterable[Task]) -> Resources:
+def reserved_by(tasks: Iterable[Task]) -> Resources:
     claims = [task.spec.resources.reservations for task in tasks if task.spec.resources is not None]
     return Resources(
         nano_cpus=sum(claim.nano_cpus for claim in claims if claim is not None),
@@ -51,7 +51,7 @@ def _reserved(tasks: Iterable[Task]) -> Resources:
     )
 
 
-def _container(manager: TaskManager) -> RunningContainer | None:
+def container_of(manager: TaskManager) -> RunningContainer | None:
     """Return the task's container if it runs. While the task is starting, only `controller.observed` contains the
     container."""
     status = manager.controller.observed.container or manager.status.container

@@ -45,21 +45,21 @@ class CounterReader:
     def _read(self, container: RunningContainer) -> Counters:
         """Return no counters if the container has ended."""
         process = f"{self._processes}/{container.pid}"
-        groups = parse_groups(_text(f"{process}/cgroup"), container.id)
+        groups = parse_groups(kernel_text(f"{process}/cgroup"), container.id)
         if not groups:
             return Counters()
-        interfaces = parse_interfaces(_text(f"{process}/net/dev") if container.has_own_network else "")
+        interfaces = parse_interfaces(kernel_text(f"{process}/net/dev") if container.has_own_network else "")
 
         def read_v1(controller: str, name: str) -> str:
             group = groups.get(controller)
-            return _text(f"{self._cgroups}/{controller}{group}/{name}") if group else ""
+            return kernel_text(f"{self._cgroups}/{controller}{group}/{name}") if group else ""
 
         if self._is_v2:
-            return parse_v2(lambda _, name: _text(f"{self._cgroups}{groups['']}/{name}"), interfaces)
+            return parse_v2(lambda _, name: kernel_text(f"{self._cgroups}{groups['']}/{name}"), interfaces)
         return parse_v1(read_v1, interfaces)
 
 
-def _text(path: str) -> str:
+def kernel_text(path: str) -> str:
     """Return the text of a file, or an empty text if it does not exist any more."""
     try:
         with open(path, "rb", buffering=0) as file:

@@ -92,6 +92,11 @@ def _checked_cgroup(context: click.Context, parameter: click.Parameter, path: st
     envvar=USERSPACE_WIREGUARD,
     help=f"Encrypt networks with wireguard-go instead of the kernel. Much slower; for tests (${USERSPACE_WIREGUARD}).",
 )
+@click.option(
+    "--no-memory-eviction",
+    is_flag=True,
+    help="Do not end the build or task that takes this node's last memory. The kernel then kills the largest process.",
+)
 @click.option("--log-format", type=Choice(["human", "json"]), default="human", show_default=True)
 @click.option("--log-level", type=_LEVELS, default="info", show_default=True)
 def daemon(
@@ -106,6 +111,7 @@ def daemon(
     metrics_addr: str,
     timeout_factor: int,
     userspace_wireguard: bool,
+    no_memory_eviction: bool,
     log_format: str,
     log_level: str,
 ) -> int:
@@ -139,6 +145,7 @@ def daemon(
             userspace_wireguard,
             executor or stored_executor(state_dir),
             cgroup_parent,
+            memory_eviction=not no_memory_eviction,
         )
     )
 

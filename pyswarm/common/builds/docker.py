@@ -32,6 +32,12 @@ _MAX_LINE = 1 << 16
 _OPTIONAL_FLAGS = ("--shm-size", "--ulimit")
 """If the command lacks these flags, the build runs without them."""
 _ADVICE = "install the plugin buildx (the package docker-buildx or docker-buildx-plugin)"
+_KILLED_STEP = re.compile(r"(exit|non-zero) code: 137$|ResourceExhausted: .*cannot allocate memory")
+"""The command exits with 1 after any failure. Only its last line has the step's exit code."""
+_LACKS_MEMORY = (
+    "; the step was killed, probably because the machine ran out of memory: run the command with `--builder client` on "
+    "a machine with more free memory"
+)
 
 Output = Callable[[str], None]
 
@@ -182,6 +188,8 @@ class Docker:
                 output(line := data.decode(errors="replace").rstrip())
                 last = line if line and not line.startswith("View build details") else last
             if process.wait():
+                if _KILLED_STEP.search(last):
+                    last += _LACKS_MEMORY
                 raise FailedPrecondition(last or f"docker build exited with {process.returncode}")
 
     def _remove_if_unnamed(self, image: str) -> None:

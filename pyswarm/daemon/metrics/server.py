@@ -47,6 +47,11 @@ class Observed(Protocol):
         ...
 
     @property
+    def evictions(self) -> Mapping[str, int]:
+        """How many tasks of each service this node has ended for lack of memory, by the service's name."""
+        ...
+
+    @property
     def kills(self) -> Mapping[str, int]:
         """How many tasks of each service this node has killed after their grace period, by the service's name."""
         ...
@@ -168,26 +173,14 @@ class NodeCollector(Collector):
         info.add_metric([os.uname().nodename], 1)
         yield info
         yield GaugeMetricFamily("swarm_agent_connected", "Whether a manager is connected", self._node.connected)
-        ends = CounterMetricFamily(
-            "swarm_agent_early_task_ends", "Tasks that ended although they should run", labels=["service_name"]
-        )
-        for service, count in self._node.early_ends.items():
-            ends.add_metric([service], count)
-        yield ends
-        kills = CounterMetricFamily(
-            "swarm_agent_killed_tasks", "Tasks that were killed after their stop_grace_period", labels=["service_name"]
-        )
-        for service, count in self._node.kills.items():
-            kills.add_metric([service], count)
-        yield kills
-        repairs = CounterMetricFamily(
-            "swarm_agent_network_repairs",
-            "Rules, routes or links restored after another program's change",
-            labels=["part"],
-        )
-        for part, count in self._node.repairs.items():
-            repairs.add_metric([part], count)
-        yield repairs
+        text = "Tasks that ended although they should run"
+        yield _counter("swarm_agent_early_task_ends", text, "service_name", self._node.early_ends)
+        text = "Tasks that were killed after their stop_grace_period"
+        yield _counter("swarm_agent_killed_tasks", text, "service_name", self._node.kills)
+        text = "Tasks that this node has ended because it ran out of memory"
+        yield _counter("swarm_agent_memory_evictions", text, "service_name", self._node.evictions)
+        text = "Rules, routes or links restored after another program's change"
+        yield _counter("swarm_agent_network_repairs", text, "part", self._node.repairs)
         text = "Probed nodes from which or to which the packets of networks are lost"
         yield GaugeMetricFamily("swarm_agent_blocked_peers", text, self._node.blocked_peers)
         text = "Used share of a disk with the daemon's state, images or volumes: the larger of bytes and inodes"
@@ -217,3 +210,10 @@ class NodeCollector(Collector):
         yield from team_metrics(manager.store)
         yield from precaution_metrics(manager.store)
         yield from certificate_metrics(manager.store, time.time_ns())
+
+
+def _counter(name: str, text: str, label: str, counts: Mapping[str, int]) -> Metric:
+    family = CounterMetricFamily(name, text, labels=[label])
+    for value, count in counts.items():
+        family.add_metric([value], count)
+    return family

@@ -130,6 +130,10 @@ class LocalNodeApi:
         return self._member.early_ends if self._member is not None else {}
 
     @property
+    def evictions(self) -> Mapping[str, int]:
+        return dict(self._member.evictions) if self._member is not None else {}
+
+    @property
     def kills(self) -> Mapping[str, int]:
         return self._member.kills if self._member is not None else {}
 

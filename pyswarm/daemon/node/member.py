@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
@@ -45,6 +46,7 @@ from worker.engine_calls.facts import serve_facts
 from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls
 from worker.engine_calls.swarm import serve_swarm_containers, serve_swarm_leave
+from worker.eviction.watch import watch_memory
 from worker.hangs import Check, engine_check
 from worker.network.data_path import DataPath
 from worker.network.node import NodeNetworks, open_networks
@@ -109,6 +111,7 @@ class Member:
         engine = LocalEngine(config.executor_url)
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
+        self.evictions = Counter[str]()
         self._cleanup = Cleanup(engine, state.execs)
         self._connections = Connections(credentials.channel)
         self._agent: Agent = self._new_agent(membership.managers, data_path_addr, self._stream_server(engine))
@@ -313,6 +316,9 @@ class Member:
         self._spawn("the service for volumes", self.volumes.run)
         self._spawn("the service for images", self.images.run)
         self._spawn("the check of disks", lambda: self.disks.run(self._agent.describe_again))
+        if self._config.memory_eviction:
+            watch = partial(watch_memory, lambda: self._agent.tasks, self.evictions, self._agent.describe_again)
+            self._spawn("the watch of memory", watch)
         self._spawn("the check for hangs", lambda: self._agent.hangs.run(self._hang_checks))
         self._spawn("the report of attached containers", self.attachments.run)
         self._spawn("the renewal of the certificate", self._renewer.run)

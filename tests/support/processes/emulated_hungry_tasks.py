@@ -3,6 +3,7 @@
 This is the program of a guest in QEMU, like `emulated_node.py`. Its argument is the package `apparmor`.
 """
 
+import re
 import subprocess
 import sys
 import time
@@ -104,7 +105,11 @@ def check_memory() -> None:
     expect("a task that takes all memory is killed", "(OOM)" in error or error, True)
     expect("pyswarm's processes are the same", own_pids(), before)
     findings = api.get("/pyswarm/findings")
-    expect("a finding names the service", "in hungry.1" in str(findings) or findings, True)
+    expect(
+        "a finding names the service",
+        bool(re.search("ran out of memory, and [^:]* hungry.1", str(findings))) or findings,
+        True,
+    )
 
 
 def check_pids() -> None:

@@ -40,7 +40,7 @@ def observed(**more: Any) -> Any:
     """Return a connected worker without tasks, but with the attributes `more`."""
     return SimpleNamespace(
         **{"manager": None, "connected": True, "early_ends": {}, "kills": {}, "repairs": {}, "meter": None}
-        | {"blocked_peers": 0, "disks": {}, **more}
+        | {"evictions": {}, "blocked_peers": 0, "disks": {}, **more}
     )
 
 
@@ -62,12 +62,13 @@ async def scrape(node: Any) -> list[str]:
 
 
 async def test_worker_exports_whether_it_is_connected_and_how_many_tasks_ended_early() -> None:
-    assert await shown(observed(early_ends={"web": 3}, kills={"jobs": 2})) == {
+    assert await shown(observed(early_ends={"web": 3}, kills={"jobs": 2}, evictions={"pool": 1})) == {
         INFO: 1,
         "swarm_agent_connected": 1,
         "swarm_agent_blocked_peers": 0,
         'swarm_agent_early_task_ends_total{service_name="web"}': 3,
         'swarm_agent_killed_tasks_total{service_name="jobs"}': 2,
+        'swarm_agent_memory_evictions_total{service_name="pool"}': 1,
         "swarm_node_manager": 0,
     }
 

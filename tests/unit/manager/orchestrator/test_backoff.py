@@ -1,5 +1,6 @@
-"""The backoff of rejected tasks. The ids in the test names refer to docs/internals/swarm-behaviour.md."""
+"""The backoff of failed tasks. The ids in the test names refer to docs/internals/swarm-behaviour.md."""
 
+import re
 from dataclasses import replace
 from itertools import pairwise
 
@@ -8,6 +9,8 @@ import pytest
 from core.clock import SECOND
 from core.model import (
     FailureAction,
+    ResourceRequirements,
+    Resources,
     RestartPolicy,
     Service,
     ServiceMode,
@@ -123,3 +126,37 @@ def test_findings_name_the_wait():
     assert problem.code is Code.FAILURES
     assert problem.message.endswith(wait)
     assert of_task(cluster.store, cluster.tasks(web.id)[-1], cluster.now)[0].message == wait
+
+
+def evict(cluster: SmallCluster, service: Service, run_seconds: int = 20) -> None:
+    cluster.wait(run_seconds)
+    (task,) = filter(is_live, cluster.tasks(service.id))
+    status = TaskStatus(cluster.now, TaskState.FAILED, err="(OOM)", started_at=cluster.now - run_seconds * SECOND)
+    cluster.report_status(task.node_id, task.id, replace(status, evicted_memory=1 << 30))
+
+
+def backoff_after_eviction(cluster: SmallCluster, service: Service, run_seconds: int = 20) -> int:
+    evict(cluster, service, run_seconds)
+    seconds = 0
+    while not any(map(is_live, cluster.tasks(service.id))):
+        cluster.wait(5)
+        seconds += 5
+    cluster.wait(5)
+    return seconds
+
+
+def test_task_that_keeps_taking_its_nodes_memory_backs_off_until_it_runs_for_ten_minutes():
+    cluster = SmallCluster(nodes=1)
+    web = cluster.create(spec())
+    assert [backoff_after_eviction(cluster, web) for _ in range(8)] == [0, 15, 30, 60, 120, 240, 300, 300]
+    assert backoff_after_eviction(cluster, web, 600) == 0
+
+
+def test_findings_name_an_eviction_and_its_backoff_also_for_a_task_with_a_limit():
+    cluster = SmallCluster(nodes=1)
+    web = cluster.create(spec(resources=ResourceRequirements(limits=Resources(memory_bytes=2 << 30))))
+    backoff_after_eviction(cluster, web)
+    evict(cluster, web)
+    found = {item.code: item.message for item in of_service(cluster.store, web, cluster.now)}
+    assert re.fullmatch(r"\S+ ran out of memory, and ended web.1 on \S+, which used 1GiB", found[Code.OUT_OF_MEMORY])
+    assert "after repeated lack of memory, the next try waits for 15s" in found[Code.FAILURES]

@@ -71,6 +71,16 @@ async def test_failure_says_whether_the_host_lacked_memory_and_whether_the_start
     assert status.err == ("task: non-zero exit (137): its node ran out of memory (OOM)" if expected[0] else str(error))
 
 
+async def test_evicted_task_fails_with_its_memory_as_the_reason():
+    watched = Watched(make_task())
+    await watched.until(S.RUNNING)
+    watched.manager.evicted_memory = 1 << 30
+    watched.executor.exit("task-1", 137)
+    status = await watched.until(S.FAILED)
+    assert (status.shortage, status.evicted_memory) == (Shortage.MEMORY, 1 << 30)
+    assert status.err == "its node ran out of memory (OOM), and ended this task, which used 1GiB"
+
+
 async def test_AGT_01_every_state_is_reported():
     watched = Watched(make_task(desired=S.READY))
     await watched.until(S.READY)

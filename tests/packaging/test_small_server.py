@@ -1,0 +1,118 @@
+"""One virtual machine of 1 GB, with cgroup v2 and systemd, runs out of memory beside a shop."""
+
+import os
+import shlex
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+
+import pytest
+
+from tests.support.system.qemu import emulated
+from tests.support.system.virtual_machines import ADDRESSES, VirtualMachines, virtual_machines
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.alone, pytest.mark.programs("vagrant"), emulated]
+
+_LOAD_SECONDS = int(os.environ.get("PYSWARM_FULL_SECONDS", "120"))
+_TIMEOUT = 1200
+_WORKERS = "for n in $(seq 150); do dd if=/dev/zero bs=10M count=1 | sleep 1d & sleep 0.3; done; wait"
+"""Outlives the kills of its processes, each of which is much smaller than the shop."""
+_CREATE = "pyswarm service create --detach --no-resolve-image --restart-condition none --stop-grace-period 1s"
+
+
+class Server:
+    def __init__(self, machines: VirtualMachines) -> None:
+        self._machines = machines
+
+    def run(self, script: str) -> str:
+        return self._machines.on("m1", script)
+
+    def until(self, script: str) -> str:
+        """Repeat the script until it has an output, and return that."""
+        return wait_for(script, lambda: time.sleep(3) or self.run(f"{script} || true"), _TIMEOUT)
+
+    def mebibytes(self, name: str) -> int:
+        return int(self.run(f"grep ^{name}: /proc/meminfo").split()[1]) >> 10
+
+    @contextmanager
+    def service(self, name: str, arguments: str) -> Iterator[None]:
+        self.run(f"{_CREATE} --name {name} {arguments}")
+        try:
+            yield
+        finally:
+            self.run(f"pyswarm service rm {name}")
+
+    @contextmanager
+    def surviving_shop(self, mebibytes: int) -> Iterator[None]:
+        """Run a task with one process of this size, and check that it and the daemon outlive the block."""
+        hold = f"/bin/dd if=/dev/zero bs={mebibytes}M count=1"
+        pids = "pgrep -ox dd; systemctl show --property MainPID pyswarm"
+        with self.service("shop", f"busybox sh -c '{hold} | (head -c 1; sleep 2d)'"):
+            self.until("pgrep -xf 'sleep 2d'")
+            before = self.run(pids)
+            yield
+            assert self.run(pids) == before
+        self.until("! pgrep -ox dd >/dev/null && echo gone")
+
+    @contextmanager
+    def swap(self) -> Iterator[None]:
+        self.run("fallocate -l 200M /swap; chmod 600 /swap; mkswap /swap; swapon /swap")
+        try:
+            yield
+        finally:
+            self.run("swapoff /swap")
+
+    def use(self, executor: str) -> None:
+        if executor == "native" and not self.run("ls -d /var/lib/pyswarm/native.sock 2>/dev/null || true"):
+            self.run("pyswarm leave --force; /pyswarm/vagrant/install native")
+            self.run(f"pyswarm init --advertise-addr {ADDRESSES['m1']} --executor native")
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[Server]:
+    with virtual_machines() as machines:
+        machines.vagrant("up", "m1")
+        yield Server(machines)
+
+
+@pytest.mark.parametrize(
+    ("builder", "step"),
+    [("auto", "dd if=/dev/zero of=/dev/null bs=800M count=1"), ("node", _WORKERS)],
+    ids=["one-process", "many-processes"],
+)
+def test_build_that_lacks_memory_fails_and_says_so(server, builder, step) -> None:
+    server.run("echo -500 >/proc/$(pidof dockerd)/oom_score_adj")  # as in Docker's own unit
+    server.run("mkdir -p blog; echo 'services: {app: {build: .}}' >blog/compose.yml")
+    server.run(f"printf 'FROM busybox\\nRUN %s' {shlex.quote(step)} >blog/Dockerfile")
+    with server.surviving_shop(server.mebibytes("MemAvailable") * 3 // 5):
+        output = server.run(f"cd blog; ! pyswarm stack deploy --resolve-image never --builder {builder} 2>&1")
+    assert "ran out of memory: run the command with `--builder client`" in output
+
+
+def test_postgresql_under_load_on_a_full_server_is_left_alone(server) -> None:
+    """The tables are larger than the remaining page cache."""
+    with server.service("db", "--env POSTGRES_PASSWORD=test postgres:17"):
+        inside = f"docker exec --user postgres {server.until('docker ps --quiet --filter name=db')}"
+        server.until(f"{inside} pg_isready --host 127.0.0.1 | grep accepting")
+        server.run(f"{inside} pgbench --initialize --init-steps dtGp --scale 10 --unlogged-tables")
+        total = server.mebibytes("MemTotal")
+        with server.surviving_shop(server.mebibytes("MemAvailable") - total // 10):
+            assert server.mebibytes("MemAvailable") < total // 8
+            output = server.run(f"{inside} pgbench --no-vacuum --client 4 --rate 10 --time {_LOAD_SECONDS}")
+            print(output, server.run("free -m; cat /proc/pressure/memory"))
+    assert "number of failed transactions: 0 " in output
+
+
+@pytest.mark.parametrize("has_swap", [False, True], ids=["no-swap", "swap"])
+@pytest.mark.parametrize("executor", ["docker", "native"])
+def test_task_of_many_small_processes_ends_as_a_whole(server, executor, has_swap) -> None:
+    server.use(executor)
+    with (
+        server.swap() if has_swap else nullcontext(),
+        server.surviving_shop(server.mebibytes("MemAvailable") * 3 // 5),
+        server.service("pool", f"busybox sh -c '{_WORKERS}'"),
+    ):
+        error = server.until("pyswarm service ps --no-trunc --format '{{.Error}}' pool")
+        assert "its node ran out of memory (OOM), and ended this task" in error
+        assert "m1 ran out of memory, and ended pool.1" in server.run("pyswarm service explain pool || true")

@@ -2110,6 +2110,7 @@ class Node(_message.Message):
     MACHINE_ID_FIELD_NUMBER: _builtins.int
     CLONES_FIELD_NUMBER: _builtins.int
     RETURNED_AT_FIELD_NUMBER: _builtins.int
+    ENGINE_RETURNED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2117,6 +2118,7 @@ class Node(_message.Message):
     certificate_due: _builtins.bool
     never_manager: _builtins.bool
     machine_id: _builtins.str
+    engine_returned_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2166,10 +2168,11 @@ class Node(_message.Message):
         machine_id: _builtins.str = ...,
         clones: _abc.Iterable[_builtins.str] | None = ...,
         returned_at: _abc.Iterable[_builtins.int] | None = ...,
+        engine_returned_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clones", b"clones", "description", b"description", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -46,3 +46,5 @@ class Node:
     """The addresses of other running machines that have a copy of the node's state."""
     returned_at: tuple[int, ...] = ()
     """The last times (ns) at which the node came back after missed heartbeats, oldest first."""
+    engine_returned_at: int = 0
+    """The last time (ns) at which the node came back after a failure of its engine."""

@@ -82,7 +82,7 @@ def _has_node_failed_since(view: View, release: Release) -> bool:
 def _went_away(node: Node, since: int) -> bool:
     if node.status.state is NodeState.UNKNOWN:  # a lost leader has this state before it counts as down
         return True
-    return max((node.status.down_since, *node.returned_at)) >= since
+    return max((node.status.down_since, node.engine_returned_at, *node.returned_at)) >= since
 
 
 def _was_lost(task: Task, since: int) -> bool:

@@ -75,6 +75,7 @@ def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
         machine_id="",
         clones=(),
         returned_at=(),
+        engine_returned_at=0,
     )
     return pb.SessionInfo(
         node=encode(sent),

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
-from core.levels import LEVEL_0_5
+from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import Availability, Node, NodeDescription, NodeState, NodeStatus, Silence
 from core.text import has_control_characters
 from manager.orchestrator.moves import PROBATION
@@ -97,6 +97,9 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
         registered = replace(registered, machine_id=machine_id)
     if state is NodeState.READY and _is_silent(node):
         registered = replace(registered, returned_at=(*node.returned_at, now)[-KEPT_RETURNS:])
+    had_engine_error = node.description is not None and bool(node.description.engine_error)
+    if state is NodeState.READY and had_engine_error and level_of(tx) >= LEVEL_0_6:
+        registered = replace(registered, engine_returned_at=now)
     if node.description is None:
         registered = _with_former_labels(tx, registered, description.hostname)
     if node.status.state is NodeState.DOWN and node.volumes is not None:

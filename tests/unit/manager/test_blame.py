@@ -43,6 +43,12 @@ def lose_node_briefly(site):
     site.resume(node_id)
 
 
+def lose_engine_briefly(site):
+    node_id = site.only("db").node_id
+    site.report_engine(node_id, "timeout")
+    site.report_engine(node_id, "")
+
+
 def remove_node(site):
     node = site.node(site.only("db").node_id)
     site.write(lambda tx: tx.delete(type(node), node.id))
@@ -54,7 +60,9 @@ def deployed(*specs):
     return site
 
 
-@pytest.mark.parametrize("fault", [lose_node, lose_leader, lose_node_briefly, remove_node, cut_power, end_db])
+@pytest.mark.parametrize(
+    "fault", [lose_node, lose_leader, lose_node_briefly, lose_engine_briefly, remove_node, cut_power, end_db]
+)
 def test_release_is_not_suspected_after_the_fault_of_a_node(fault):
     site = deployed(web("web:1"), DB)
     site.deploy(web("web:2"), DB)
@@ -64,7 +72,7 @@ def test_release_is_not_suspected_after_the_fault_of_a_node(fault):
     assert suspected_release(site.store, site.named("web"), site.now) is None
 
 
-@pytest.mark.parametrize("fault", [lose_node, lose_node_briefly, cut_power, end_db])
+@pytest.mark.parametrize("fault", [lose_node, lose_node_briefly, lose_engine_briefly, cut_power, end_db])
 def test_fault_before_a_release_does_not_excuse_it(fault):
     site = deployed(web("web:1"), DB)
     fault(site)

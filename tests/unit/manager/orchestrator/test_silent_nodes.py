@@ -24,6 +24,7 @@ from core.settings.releases import Cause, State
 from core.settings.volumes import HOMES
 from manager.control.validation.cluster import validate_cluster_spec
 from manager.diagnosis import of_service
+from manager.dispatcher.nodes import register
 from manager.hazards.nodes import of_drain
 from manager.queries.last_servers import last_servers, may_need
 from manager.queries.nodes import is_silent
@@ -48,6 +49,13 @@ class Stalling(Site):
     def resume(self, node_id: str) -> None:
         self.keeps_running.clear()
         self.reconnect(node_id)
+
+    def report_engine(self, node_id: str, error: str) -> None:
+        """Register the node as its agent does when the engine fails or, with an empty error, responds again."""
+        node = self.node(node_id)
+        description = replace(node.description, engine_error=error)
+        self.write(lambda tx: register(tx, node_id, description, node.status.addr, "", self.now))
+        self.settle()
 
     def only(self, name: str) -> Task:
         (task,) = (task for task in self.tasks(self.named(name).id) if task.status.state <= TaskState.RUNNING)
@@ -103,6 +111,18 @@ def test_last_task_keeps_its_clients_until_its_replacement_runs_however_long_tha
     assert "keeps its clients until a replacement runs" in site.findings("web")
     site.run(10)
     assert old.id not in site.wanted("web")
+    assert always_served(site)
+
+
+@pytest.mark.parametrize("seconds", [19, 25, 35])
+def test_last_task_is_served_whenever_its_engine_returns(seconds: int):
+    site = deployed(web("slow:30"))
+    node_id = site.only("web").node_id
+    site.report_engine(node_id, "timeout")
+    site.run(seconds)
+    site.report_engine(node_id, "")
+    site.run(40)
+    assert len(site.wanted("web")) == 1
     assert always_served(site)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import MountType, PoolMove, Release, Service, Task, TaskState
+from core.model import MountType, PoolMove, Release, Service, Task, TaskSpec, TaskState
 from core.settings.releases import Progress
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
@@ -38,9 +38,10 @@ def move_pools(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict
     is_prolonged = is_due and any(map(pool_move_of, changed))
     switched = list(filter(is_switched, changed))
     drain_from = max((monitor_end(tx, service) for service in switched), default=0)
+    wants_spares = not is_due and not _may_migrate_at_start(release, services)
     for service in switched:
         if has_routes and not is_prolonged:
-            service = _add_pools(tx, service, drain_from, is_due, ids, now)
+            service = _add_pools(tx, service, drain_from, wants_spares, ids, now)
         _advance(tx, service, is_due, now)
 
 
@@ -51,23 +52,34 @@ def _is_past_monitor(view: View, service: Service, verdict: Verdict, now: int) -
     return verdict.progress is Progress.DONE
 
 
-def _add_pools(tx: Transaction, service: Service, drain_from: int, is_due: bool, ids: IdSource, now: int) -> Service:
+def _add_pools(
+    tx: Transaction, service: Service, drain_from: int, wants_spares: bool, ids: IdSource, now: int
+) -> Service:
     """Record the tasks with newly reported pools, and start one spare for each. Return the service."""
     move = pool_move_of(service) or PoolMove(drain_from=drain_from)
     found = {task.id: task for task in tasks_with_pools(tx, service) if task.id not in move.task_ids}
     if not found:
         return service
     for task in found.values():
-        if not is_due and _may_have_spare(tx, task):
+        if wants_spares and _may_have_spare(tx, task):
             tx.create(new_task(without_trial(service), task.slot, task.node_id, ids, now, TaskState.RUNNING))
     return _store(tx, service, replace(move, task_ids=(*move.task_ids, *found), moved_at=0))
 
 
 def _may_have_spare(view: View, task: Task) -> bool:
     """Return false if memory is short, or if a start of the old version could overwrite the new one's files."""
-    writes = any(not mount.read_only and mount.type is not MountType.TMPFS for mount in task.spec.container.mounts)
     holders = [other.id for other in neighbours(view, task) if holds_slot(other)]
-    return task.status.has_room_for_spare and not writes and holders == [task.id]
+    return task.status.has_room_for_spare and not _writes(task.spec) and holders == [task.id]
+
+
+def _may_migrate_at_start(release: Release, services: Mapping[str, Service]) -> bool:
+    """Return whether the stack has data, but no migration. A start of the old version could then restore its schema."""
+    has_data = any(_writes(service.spec.task) for service in services.values())
+    return has_data and not any(member.is_one_shot for member in release.services)
+
+
+def _writes(spec: TaskSpec) -> bool:
+    return any(not mount.read_only and mount.type is not MountType.TMPFS for mount in spec.container.mounts)
 
 
 def _advance(tx: Transaction, service: Service, is_due: bool, now: int) -> None:

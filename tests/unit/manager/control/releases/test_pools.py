@@ -14,7 +14,7 @@ from manager.control.releases.progress import Judge
 from manager.control.releases.steps import cancel_release
 from manager.queries.clients import drain_timeout_of, has_given_up_clients
 from manager.queries.tasks import is_live, is_wanted
-from tests.support.memory.releases import release_of
+from tests.support.memory.releases import migration, release_of
 from tests.unit.manager.control.releases.site import PORT, Site, app
 from tests.unit.manager.test_intersections import reserving, with_task
 
@@ -196,3 +196,11 @@ def test_failed_release_just_after_a_rename_leaves_the_route_its_tasks():
     assert site.deploy(renamed, app("api", "fails:0"), prune=True).state == State.REVERTED
     assert all(of_route and of_port for of_route, of_port in site.seen)
     assert site.of_route() == ["web:2"]
+
+
+@pytest.mark.parametrize("migrations", [(), (migration("m:1"), app("mail", "mail:1", after="migrate"))])
+def test_stack_with_a_database_gets_a_spare_only_if_it_has_a_migration(migrations):
+    others = (WEB, with_folder(app("db", "db:1")), *migrations)
+    site = PooledSite(*others, OLD)
+    assert site.deploy(*others, NEW).state == State.SUCCEEDED
+    assert site.started.count(("api", "api:1")) == (2 if migrations else 1)

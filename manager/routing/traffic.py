@@ -62,10 +62,10 @@ class _RouteRow:
             counts += self.buckets.pop()[1]
         self.buckets.append((start, counts))
 
-    def current_outage(self, log: RequestLog, now: int) -> Regression | None:
+    def current_outage(self, log: RequestLog, changed_at: int, now: int) -> Regression | None:
         """Judge the requests at most once in a period, because this can take milliseconds."""
         if abs(now - self.judged_at) >= _BUCKET:
-            self.outage = outage_of(log, now)
+            self.outage = outage_of(log, changed_at, now)
             self.judged_at = now
         return self.outage
 
@@ -77,6 +77,7 @@ class _RouteRow:
 class _ServiceRow:
     routes: dict[str, _RouteRow] = field(default_factory=dict)
     totals: ServiceTraffic = field(default_factory=ServiceTraffic)
+    changed_at: int = 0
     outliers: dict[str, int] = field(default_factory=dict)
     """Maps task ids to the times of their last reports."""
 
@@ -157,7 +158,7 @@ class TrafficTable:
         outliers = tuple(sorted(service.current_outliers(now)))
         for key, row in service.routes.items():
             refusing = tuple(sorted(self._refusing(service_id, row)))
-            outage = row.current_outage(service.totals.logs[key], now)
+            outage = row.current_outage(service.totals.logs[key], service.changed_at, now)
             recent = row.since(now - _RECENT)
             if refusing or outliers or outage or recent != RouteCounts():
                 yield RouteStatus(service_id, key, recent, refusing, row.since(now - _LATEST), outliers, outage)
@@ -188,6 +189,7 @@ class TrafficTable:
         elif (routes := settings_of(service.spec).routes) or service_id in self._services:
             known = self._services.setdefault(service_id, _ServiceRow())
             known.routes = {route.key: known.routes.get(route.key) or _RouteRow(route.port) for route in routes}
+            known.changed_at = service.meta.updated_at
             known.totals = known.totals._replace(logs=self._logs.of_service(service))
             for route in routes:
                 row = known.routes[route.key]

@@ -44,7 +44,9 @@ class Outcomes:
         return Outcomes(self.codes[1 - _KEPT :] + code, self.successes + has_worked, latest, second)
 
     def at_best(self) -> "Outcomes":
-        return Outcomes(self.codes.translate(None, _NO_SUCCESS), self.successes)
+        """Return only the successes. If failures have displaced them all, one stands for them."""
+        codes = self.codes.translate(None, _NO_SUCCESS) or bytes([RequestOutcome.SUCCESS]) * min(1, self.successes)
+        return Outcomes(codes, self.successes)
 
     def count(self, outcome: RequestOutcome) -> int:
         return _count(self.codes, outcome)

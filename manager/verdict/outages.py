@@ -5,6 +5,7 @@ from itertools import islice
 from core.clock import SECOND
 from core.model.requests import Regression, RequestOutcome
 from manager.verdict.baseline import PATIENCE
+from manager.verdict.failures import count_failed, results_of
 from manager.verdict.judge import judge
 from manager.verdict.request_log import RequestLog
 
@@ -14,8 +15,11 @@ _LEAST_SHARE = 0.4
 """Below a half, so that the finding does not come and go if half of the requests fail."""
 
 
-def outage_of(log: RequestLog, now: int) -> Regression | None:
-    """Judge the route against its successes alone, because an outage does not become usual by lasting."""
+def outage_of(log: RequestLog, changed_at: int, now: int) -> Regression | None:
+    """Judge the route against its successes alone, because an outage does not become usual by lasting.
+
+    Requests from before the service's last change, at `changed_at`, do not count.
+    """
     settled = (request for request in log.newest_first() if request.started_at + PATIENCE <= now)
     latest = [request.outcome for request in islice(settled, _LATEST) if request.started_at > now - _RECENT]
     successes = latest.count(RequestOutcome.SUCCESS) + latest.count(RequestOutcome.DENIED)
@@ -24,7 +28,9 @@ def outage_of(log: RequestLog, now: int) -> Regression | None:
         return None
     baseline = log.baseline(now)
     baseline.forget_failures()
-    broken = judge(log.since(now - 2 * _RECENT), baseline, now).broken
+    requests = log.since(max(changed_at, now - 2 * _RECENT))
+    broken = judge(requests, baseline, now).broken
     if broken is None or broken.path or broken.failed < _LEAST_SHARE * broken.requests:
         return None
-    return broken
+    goes_on = count_failed(results_of(requests, broken.outcome, now)[-_LATEST // 2 :]) > 0
+    return broken if goes_on else None

@@ -193,7 +193,7 @@ def test_outage_is_found_for_as_long_as_it_lasts(pattern: str, is_outage: bool):
 
     def has_outage_after(pattern: str, begin: int, end: int) -> bool:
         log.add(requests("a", pattern, 2, end, begin), SWITCH + end * SECOND)
-        return outage_of(log, SWITCH + end * SECOND) is not None
+        return outage_of(log, 0, SWITCH + end * SECOND) is not None
 
     assert not has_outage_after(".", 0, 100)
     assert has_outage_after(pattern, 100, 145) == is_outage
@@ -204,3 +204,13 @@ def test_outage_is_found_for_as_long_as_it_lasts(pattern: str, is_outage: bool):
 @pytest.mark.parametrize("kind", [*MOSTLY_BROKEN, "its login gives 404", "its login loops", *ALL_GOOD])
 def test_generated_releases_are_reverted_only_if_they_are_broken(kind: str):
     assert {Run(kind, 2, seed).watch().is_reverted for seed in range(2)} == {kind not in ALL_GOOD}
+
+
+def test_outage_ends_with_its_failures_or_with_a_change_of_the_service():
+    log = RequestLog()
+    now = SWITCH + 400 * SECOND
+    log.add([*requests("a", ".", 1, 10), *requests("a", "5", 2, 390, 10)], now)
+    assert outage_of(log, 0, now).requests_before > 0
+    assert outage_of(log, now - 10 * SECOND, now) is None
+    log.add(requests("a", ".4", 2, 400, 390), now)
+    assert outage_of(log, 0, now) is None

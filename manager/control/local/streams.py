@@ -22,7 +22,7 @@ class StreamCalls(ControlBase):
 
     async def changes_since(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         await self._read_barrier()
-        return self._watches.changes_since(selectors, since)
+        return await self._watches.changes_since(selectors, since)
 
     async def complete_since(self, selectors: Sequence[Selector]) -> int:
         return self._watches.complete_since(selectors)

@@ -1,11 +1,11 @@
 """Keeps the last changes of the store, so that watchers can resume after an interruption."""
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, fields
 from functools import cache
 from heapq import merge
-from itertools import groupby, takewhile
+from itertools import chain, groupby, takewhile
 from operator import attrgetter
 from typing import Any, cast
 
@@ -13,6 +13,7 @@ from core.codec import encode
 from core.errors import FailedPrecondition
 from core.model import Service, StoreObject, Task, TaskSpec
 from manager.state.store import STORED, Commit, Event, EventKind, Kind
+from manager.streams.watch.packing import Block, Kept
 from manager.streams.watch.selector import ALL_KINDS
 
 KEPT = 8192
@@ -23,6 +24,8 @@ KEPT_SIZE = 16 << 20
 larger."""
 NEVER = 2**63
 """Later than all times."""
+BLOCK = 64
+"""The number of changes that are compressed together. As many of the newest stay as they are, for the watchers."""
 _TASK_SIZE = 512
 """The estimated size of a task in bytes, without the spec and the texts of the status."""
 
@@ -36,15 +39,6 @@ class Changes:
     events: tuple[Event, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class _Kept:
-    order: tuple[int, int]
-    """The index of the Raft log entry, and the change's position in this entry."""
-    at: int
-    event: Event
-    size: int
-
-
 class VersionLost(FailedPrecondition):
     def __init__(self, version: int, oldest: int) -> None:
         super().__init__(
@@ -55,7 +49,10 @@ class VersionLost(FailedPrecondition):
 
 class History:
     def __init__(self, version: int, kept: int = KEPT, size: int = KEPT_SIZE) -> None:
-        """Keeps at most `kept` changes and `size` bytes of each kind, but always the newest change."""
+        """Keeps at most `kept` changes and `size` bytes of each kind, but always the newest change.
+
+        A compressed block stays until all its changes are beyond these limits.
+        """
         self.version = version
         self._kept = kept
         self._size = size
@@ -82,17 +79,24 @@ class History:
                 rings = self._run_rings if _is_of_run(event) else self._rings
                 rings[type(event.object)].add((commit.index, position), commit.at, watched, size)
 
+    def compress(self) -> None:
+        """Compress at most one block of older changes, so that the caller is not delayed for long."""
+        for ring in chain(self._rings.values(), self._run_rings.values()):
+            if len(ring.recent) >= 2 * BLOCK:
+                ring.compress()
+                return
+
     def after(self, version: int, kinds: Iterable[Kind]) -> list[Changes]:
         """Raises VersionLost if some of the changes are no longer kept."""
         rings = self._rings_of(kinds)
         oldest = max((ring.oldest for ring in rings), default=0)
         if version < oldest:
             raise VersionLost(version, oldest)
-        return _by_entry(ring.after(version) for ring in rings)
+        return list(_by_entry([ring.after(version) for ring in rings]))
 
-    def since(self, at: int, kinds: Iterable[Kind]) -> list[Changes]:
-        """Return the changes since `at`. Check all kept changes, because a new leader's clock may be behind."""
-        return _by_entry([kept for kept in ring.changes if kept.at >= at] for ring in self._rings_of(kinds))
+    def since(self, at: int, kinds: Iterable[Kind]) -> Iterator[Changes]:
+        """Return the changes since `at`. They are decompressed as they are read, and later changes are left out."""
+        return _by_entry([ring.since(at) for ring in self._rings_of(kinds)])
 
     def complete_since(self, kinds: Iterable[Kind], with_runs: bool = True) -> int:
         """Return the time (ns) since which all changes are kept; NEVER if nothing changed after a restored snapshot."""
@@ -113,7 +117,10 @@ class _Ring:
         """All changes after this version are kept."""
         self.complete_since = 0
         """The time (ns) of the newest change that was dropped."""
-        self.changes: deque[_Kept] = deque()
+        self.recent: deque[Kept] = deque()
+        self._blocks: deque[Block] = deque()
+        """The changes before `recent`."""
+        self._count = 0
         self._max_count = max_count
         self._max_size = max_size
         self._size = 0
@@ -122,17 +129,40 @@ class _Ring:
 
     def add(self, order: tuple[int, int], at: int, event: Event, size: int) -> None:
         """Keep a change. `size` is the size of its serialized object; 0 if it is unknown."""
-        kept = _Kept(order, at, event, self._size_of(event, size))
+        kept = Kept(order, at, event, self._size_of(event, size))
         self._size += kept.size
-        while self.changes and (len(self.changes) >= self._max_count or self._size > self._max_size):
-            dropped = self.changes.popleft()
-            self._size -= dropped.size
-            self.oldest = dropped.order[0]
-            self.complete_since = max(self.complete_since, dropped.at)
-        self.changes.append(kept)
+        self._count += 1
+        while self._blocks and self._is_full_without(self._blocks[0]):
+            block = self._blocks.popleft()
+            self._record_drop(block.count, block.size, block.last_version, block.latest_time)
+        while not self._blocks and self.recent and (self._count > self._max_count or self._size > self._max_size):
+            dropped = self.recent.popleft()
+            self._record_drop(1, dropped.size, dropped.order[0], dropped.at)
+        self.recent.append(kept)
 
-    def after(self, version: int) -> list[_Kept]:
-        return list(takewhile(lambda kept: kept.order[0] > version, reversed(self.changes)))[::-1]
+    def compress(self) -> None:
+        self._blocks.append(Block([self.recent.popleft() for _ in range(BLOCK)]))
+
+    def after(self, version: int) -> list[Kept]:
+        blocks = takewhile(lambda block: block.last_version > version, reversed(self._blocks))
+        older = (kept for block in blocks for kept in reversed(block.changes()))
+        newest_first = chain(reversed(self.recent), older)
+        return list(takewhile(lambda kept: kept.order[0] > version, newest_first))[::-1]
+
+    def since(self, at: int) -> Iterator[Kept]:
+        """Return the changes since `at`. Check all kept changes, because a new leader's clock may be behind."""
+        blocks = [block for block in self._blocks if block.latest_time >= at]
+        older = chain.from_iterable(map(Block.changes, blocks))
+        return (kept for kept in chain(older, tuple(self.recent)) if kept.at >= at)
+
+    def _is_full_without(self, block: Block) -> bool:
+        return self._count - block.count >= self._max_count or self._size - block.size >= self._max_size
+
+    def _record_drop(self, count: int, size: int, version: int, at: int) -> None:
+        self._count -= count
+        self._size -= size
+        self.oldest = version
+        self.complete_since = max(self.complete_since, at)
 
     def _size_of(self, event: Event, known: int) -> int:
         """Return how many bytes the event adds. The size of `event.old` was added with an earlier change."""
@@ -156,12 +186,10 @@ def _is_of_run(event: Event) -> bool:
     return is_cron_update and cast(Service, event.old).spec == cast(Service, item).spec
 
 
-def _by_entry(changes_by_kind: Iterable[list[_Kept]]) -> list[Changes]:
-    found = []
+def _by_entry(changes_by_kind: Iterable[Iterable[Kept]]) -> Iterator[Changes]:
     for version, group in groupby(merge(*changes_by_kind, key=lambda kept: kept.order), lambda kept: kept.order[0]):
         entry = list(group)
-        found.append(Changes(version, entry[0].at, tuple(kept.event for kept in entry)))
-    return found
+        yield Changes(version, entry[0].at, tuple(kept.event for kept in entry))
 
 
 def _watched(event: Event) -> Event | None:

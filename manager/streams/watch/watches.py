@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
+from itertools import islice
 
 from core.errors import InvalidArgument, Unavailable
 from core.model import Service, Task
@@ -9,6 +10,11 @@ from manager.queries.sidecars import is_sidecar
 from manager.state.store import Commit, Kind, Store
 from manager.streams.watch.history import Changes, History
 from manager.streams.watch.selector import Selector
+
+_SMALL_CLUSTER = 2_000
+"""With up to this number of nodes and tasks, the history is compressed. Larger clusters need the CPU time more."""
+_ENTRIES_AT_ONCE = 64
+"""The number of past log entries to read before other tasks of the event loop may run."""
 
 
 class Watches:
@@ -27,9 +33,15 @@ class Watches:
         self._unwatch()
         self._wake()
 
-    def changes_since(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
+    async def changes_since(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         """Return the kept changes since the time `since` (ns), and the version to pass to `follow` as `after`."""
-        return _selected(self._history.since(since, _kinds(selectors)), selectors), self._history.version
+        version = self._history.version
+        kept = self._history.since(since, _kinds(selectors))
+        found: list[Changes] = []
+        while batch := list(islice(kept, _ENTRIES_AT_ONCE)):
+            found += _selected(batch, selectors)
+            await asyncio.sleep(0)
+        return found, version
 
     def complete_since(self, selectors: Sequence[Selector]) -> int:
         """Return the earliest `since` (ns) for which `changes_since` returns all changes."""
@@ -71,6 +83,8 @@ class Watches:
 
     def _take(self, commit: Commit) -> None:
         self._history.take(commit)
+        if sum(self._store.size()) <= _SMALL_CLUSTER:
+            self._history.compress()
         self._wake()
 
     def _wake(self) -> None:

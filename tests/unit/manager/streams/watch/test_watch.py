@@ -14,6 +14,7 @@ from core.model import Config as StoredConfig
 from core.model import ConfigSpec, ContainerSpec, Node, Service, ServiceSpec, Task, TaskSpec
 from manager.state.store import Commit, Event, EventKind, Transaction
 from manager.streams.watch import Changes, History, Selector, Watches
+from manager.streams.watch.history import BLOCK
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.one_manager import OneManager
 
@@ -101,7 +102,7 @@ async def test_WAT_01_selector_filters_by_kind_action_and_fields(
         Task(id="t2", service_id="s2", service_name="db", node_id="n1"),
         StoredConfig(id="c1", spec=ConfigSpec(name="motd")),
     )
-    past, version = world.watches.changes_since([selector], 0)
+    past, version = await world.watches.changes_since([selector], 0)
     assert [event.object.id for changes in past for event in changes.events] == ids
     assert version == world.store.index
     if ids:
@@ -177,7 +178,7 @@ async def test_WAT_01_restored_snapshot_ends_the_watch_with_an_error(world: Worl
     async with aclosing(watch) as stream:
         with pytest.raises(FailedPrecondition, match="list the objects again"):
             await anext(stream)
-    assert world.watches.changes_since(ALL, 0) == ([], 50)
+    assert await world.watches.changes_since(ALL, 0) == ([], 50)
 
 
 async def test_stopped_manager_ends_its_watches(world: World) -> None:
@@ -192,7 +193,7 @@ async def test_past_changes_are_selected_by_time(world: World) -> None:
     await world.put(web())
     world.clock.advance(1000)
     await world.put(web("s2", "db"))
-    past, _ = world.watches.changes_since(ALL, 2000)
+    past, _ = await world.watches.changes_since(ALL, 2000)
     assert [(changes.at, changes.events[0].object.id) for changes in past] == [(2000, "s2")]
 
 
@@ -221,3 +222,43 @@ def test_history_knows_since_when_it_is_complete() -> None:
     assert history.complete_since([Node]) > 40
     history.take(Commit(5, (Event(EventKind.CREATE, web("s5")),), at=50))
     assert history.complete_since([Node]) == 50
+
+
+def task_changes(count: int) -> list[Commit]:
+    """Return changes of one task and its service. The clock jumps back and forth."""
+    commits = []
+    old = None
+    for version in range(1, count + 1):
+        task = Task(id="t", slot=version, spec=TaskSpec(container=ContainerSpec(image=f"web:{version // 7}")))
+        events = (Event(EventKind.UPDATE, task, old), Event(EventKind.CREATE, web(f"s{version}")))
+        commits.append(Commit(version, events, at=version + version % 3 * 100))
+        old = task
+    return commits
+
+
+@pytest.mark.parametrize("limits", [{"kept": 300}, {"size": 150_000}])
+def test_compressed_history_reaches_as_far_back_and_has_the_same_changes(limits: dict[str, int]) -> None:
+    plain, compressed = History(0, **limits), History(0, **limits)
+    commits = task_changes(700)
+    for commit in commits:
+        plain.take(commit)
+        compressed.take(commit)
+        compressed.compress()
+    oldest = next(plain.since(0, [Task])).version - 1
+    for version in range(oldest, 701, 13):
+        assert compressed.after(version, [Task, Service]) == plain.after(version, [Task, Service])
+    since = compressed.complete_since([Task, Service]) + 1
+    expected = [Changes(commit.index, commit.at, commit.events) for commit in commits if commit.at >= since]
+    assert list(compressed.since(since, [Task, Service])) == expected
+    with pytest.raises(FailedPrecondition):
+        compressed.after(oldest - BLOCK - 1, [Task])
+
+
+async def test_small_cluster_keeps_old_changes_without_their_objects(world: World) -> None:
+    await world.put(web())
+    stored = world.store.service("s1")
+    for number in range(2 * BLOCK):
+        await world.put(web(f"other{number}", f"other{number}"))
+    (changes,), _ = await world.watches.changes_since([Selector(id="s1")], 0)
+    assert changes.events[0].object == stored
+    assert changes.events[0].object is not stored

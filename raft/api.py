@@ -75,7 +75,7 @@ class Timing:
     catch_up: int = 60 * SECOND
     """A join fails after this time without progress."""
     snapshot_entries: int = 10_000
-    """A snapshot is taken after this number of entries, or after `snapshot_bytes`."""
+    """A snapshot is taken after this number of entries, or after `snapshot_bytes`; earlier for a small state."""
     snapshot_bytes: int = 64 << 20
     keep_entries: int = 500
     """After a snapshot, the log keeps this number of earlier entries for slow followers. If the log exceeds

@@ -91,7 +91,7 @@ class Algorithm:
         self._blocking = block
         if not self._core.is_leader():
             self._before_election()
-        if self._state.journal.bytes_held > self._timing.snapshot_bytes:
+        if self._snapshots.becomes_due():
             self._core.forceLogCompaction()
         self._core.tick()
         self._rotation.turn(self._clock())

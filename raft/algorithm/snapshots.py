@@ -10,6 +10,11 @@ from raft.storage.old_snapshots import keep_older
 from raft.storage.snapshot import install_file
 from raft.storage.state import State, ends
 
+MIN_GROWTH = 4 << 20
+_GROWTH_FACTOR = 8
+"""The log is in memory. So a snapshot is due when the log has grown by this multiple of the last snapshot's size, but
+at least by MIN_GROWTH bytes."""
+
 
 class Snapshots:
     """Installs snapshots, and decides which log entries may then be deleted.
@@ -25,10 +30,18 @@ class Snapshots:
         self._index = 0 if state.snapshot is None else state.snapshot.index
         self._ready: ev.SnapshotReady | None = None
         self._older: int | None = None
+        self._log_limit = self._limit_after(0)
 
     @property
     def path(self) -> Path:
         return self._state.snapshot_path
+
+    def becomes_due(self) -> bool:
+        """Return whether the log's size calls for a snapshot. Below `snapshot_bytes`, ask only once for each."""
+        if self._state.journal.bytes_held <= self._log_limit:
+            return False
+        self._log_limit = self._snapshot_bytes
+        return True
 
     def keep_older(self, most: int) -> None:
         """Keep up to `most` replaced snapshots from now on."""
@@ -51,6 +64,17 @@ class Snapshots:
         ready, self._ready = self._ready, None
         if ready is None:
             return None
+        first = self._install_written(ready)
+        kept_bytes = sum(len(entry.command) for entry in self._state.journal.entries if entry.idx >= first)
+        self._log_limit = self._limit_after(kept_bytes)
+        return first
+
+    def _limit_after(self, kept_bytes: int) -> int:
+        size = self.path.stat().st_size if self.path.exists() else 0
+        return min(self._snapshot_bytes, kept_bytes + max(MIN_GROWTH, _GROWTH_FACTOR * size))
+
+    def _install_written(self, ready: ev.SnapshotReady) -> int:
+        """Install the snapshot if it is the latest. Return the index of the first log entry to keep."""
         if ready.path is None or ready.index < self._index:
             if ready.path is not None:
                 ready.path.unlink()  # the leader has sent a later snapshot meanwhile
@@ -64,6 +88,7 @@ class Snapshots:
         """Load the snapshot. Return the last two entries that it covers."""
         snapshot = self._state.open_snapshot()
         self._index = snapshot.index
+        self._log_limit = self._limit_after(0)
         prev, last = ends(snapshot)
         entries = self._state.journal.entries
         if len(entries) > 1 and entries[1][1:] == last[1:] and entries[0][1:] == prev[1:]:

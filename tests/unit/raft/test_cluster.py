@@ -4,6 +4,7 @@ The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio
+import os
 import threading
 from dataclasses import replace
 from pathlib import Path
@@ -19,6 +20,7 @@ from core.errors import (
     UnknownOutcome,
 )
 from raft import Timing
+from raft.algorithm.snapshots import MIN_GROWTH
 from raft.storage.snapshot import FILE as SNAPSHOT
 from raft.storage.snapshot import SnapshotWriter
 from tests.support.raft.managers import STEADY, cluster, commit, until, wait_until_applied
@@ -143,6 +145,23 @@ async def test_snapshot_interval_can_be_changed_at_runtime(tmp_path: Path) -> No
         assert not snapshot.exists()
         manager.raft.set_snapshots(20)
         await until(snapshot.exists)
+
+
+async def test_next_snapshot_waits_for_a_log_that_is_larger_than_the_state(tmp_path: Path) -> None:
+    async with cluster(tmp_path, 1, STEADY) as group:
+        (manager,) = group.managers
+        snapshot = manager.folder / SNAPSHOT
+
+        async def grow() -> None:
+            for _ in range(10):
+                await manager.propose(os.urandom(MIN_GROWTH // 8))
+
+        await grow()
+        await until(snapshot.exists)
+        first = snapshot.stat().st_size
+        await grow()
+        await grow()
+        assert snapshot.stat().st_size == first
 
 
 async def test_older_snapshots_are_kept_until_the_data_key_changes(tmp_path: Path) -> None:

@@ -1,5 +1,6 @@
 """Settings of the Python interpreter for the daemon."""
 
+import asyncio
 import ctypes
 import gc
 import sys
@@ -9,6 +10,11 @@ _SWITCH_INTERVAL = 0.0001
 """Seconds."""
 _M_ARENA_MAX = -8
 """An option of glibc's `mallopt`."""
+_RELEASE_PERIOD = 30.0
+"""Seconds."""
+_MIN_CHANGE = 5_000
+_SMALL_HEAP = 1_500_000
+"""Both count Python's memory blocks. The daemon's modules have about 500,000, which no collection visits."""
 
 
 def tune_interpreter() -> None:
@@ -28,3 +34,21 @@ def tune_interpreter() -> None:
     sys.setswitchinterval(_SWITCH_INTERVAL)
     if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
         mallopt(_M_ARENA_MAX, 1)
+
+
+async def release_memory() -> None:
+    """Collect all garbage whenever the heap's size has changed, and return free memory to the system.
+
+    A small cluster would need months to reach the threshold of a full collection. A large heap is left to that
+    threshold, because of the long pause.
+    """
+    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    collected_at = 0
+    while True:
+        await asyncio.sleep(_RELEASE_PERIOD)
+        blocks = sys.getallocatedblocks()
+        if blocks < _SMALL_HEAP and abs(blocks - collected_at) > _MIN_CHANGE:
+            gc.collect()
+            collected_at = sys.getallocatedblocks()
+            if malloc_trim is not None:
+                malloc_trim(0)

@@ -14,7 +14,7 @@ from core import logs
 from core.errors import PyswarmError, Unavailable
 from core.event_loop import run_on_event_loop
 from core.faults import keep_all_running, keep_running
-from core.interpreter import tune_interpreter
+from core.interpreter import release_memory, tune_interpreter
 from core.late_imports import import_late
 from core.linux.priority import protect_own_process
 from core.linux.systemd import reserve_daemon_memory
@@ -131,6 +131,7 @@ async def _serve(config: DaemonConfig) -> None:
             "the check of the node's address": node.follow_address,
             "the check for a clone": node.stop_if_cloned,
             "the reservation of memory": lambda: asyncio.to_thread(reserve_daemon_memory),
+            "the release of memory": release_memory,
             "the gateway": lambda: _run_gateway(node, config),
             "the loading of modules": lambda: load_remaining_modules(_LOAD_DELAY, config.executor),
         }

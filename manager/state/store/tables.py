@@ -117,6 +117,9 @@ class Tables:
         service = self.services.get(key[0])
         return service.spec.task if service is not None and service.spec_version == key[1] else None
 
+    def spec_count(self) -> int:
+        return len(self._specs)
+
     def specs(self) -> dict[SpecKey, TaskSpec]:
         return {key: spec for key, (spec, _) in self._specs.items()}
 

@@ -1,6 +1,6 @@
 """Read access to the store's objects. A transaction also reads its own writes."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
 from typing import TypeVar, cast
 
@@ -72,7 +72,7 @@ class View:
         """Return the numbers of nodes and tasks."""
         return len(self._tables.nodes), len(self._tables.tasks)
 
-    def services(self) -> Iterable[Service]:
+    def services(self) -> Collection[Service]:
         return self._tables.services.values()
 
     def tasks(self) -> Iterable[Task]:
@@ -149,6 +149,9 @@ class View:
 
     def spec(self, key: SpecKey) -> TaskSpec | None:
         return self._tables.spec(key)
+
+    def spec_count(self) -> int:
+        return self._tables.spec_count()
 
     def specs(self) -> Mapping[SpecKey, TaskSpec]:
         """Return the specs of all tasks."""

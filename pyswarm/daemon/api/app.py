@@ -99,10 +99,19 @@ class Dispatcher:
         self._has_all_routes = True
 
 
+def _cacheable_objects(node: NodeApi) -> int:
+    """Return the number of nodes, services and task specs. A service has two forms: with and without defaults."""
+    view = node.view()
+    if view is None:
+        return 0
+    nodes, _ = view.size()
+    return nodes + 2 * len(view.services()) + view.spec_count()
+
+
 def application(node: NodeApi, engine: EngineVersion, dispatcher: Dispatcher) -> web.Application:
     app = web.Application(middlewares=[audited(node), show_errors], client_max_size=MAX_BODY)
     app[ENGINE_VERSION] = engine
-    app[JSON_CACHE] = JsonCache()
+    app[JSON_CACHE] = JsonCache(lambda: _cacheable_objects(node))
     app.router.add_route("*", "/{path:(?s:.*)}", dispatcher.handle)
     app.on_response_prepare.append(_add_headers)
     return app

@@ -54,9 +54,13 @@ class _Entry(NamedTuple):
 
 
 class JsonCache:
-    """Caches the JSON of objects. While a command waits for a service, it reads the same objects repeatedly."""
+    """Caches the JSON of objects. While a command waits for a service, it reads the same objects repeatedly.
 
-    def __init__(self, max_bytes: int = MAX_CACHE_BYTES) -> None:
+    `max_entries` follows the cluster's size, so that deleted objects do not pile up.
+    """
+
+    def __init__(self, max_entries: Callable[[], int], max_bytes: int = MAX_CACHE_BYTES) -> None:
+        self._max_entries = max_entries
         self._max_bytes = max_bytes
         self._bytes = 0
         self._entries: dict[Hashable, _Entry] = {}
@@ -75,6 +79,6 @@ class JsonCache:
         data = as_json(make())
         self._entries[key] = _Entry(item, context, data)
         self._bytes += len(data)
-        while self._bytes > self._max_bytes:
+        while self._bytes > self._max_bytes or len(self._entries) > self._max_entries():
             self._bytes -= len(self._entries.pop(next(iter(self._entries))).data)
         return data

@@ -67,27 +67,28 @@ def test_merged_object_has_all_fields_in_order():
 
 
 def test_json_of_an_equal_object_is_cached():
-    cache, make = JsonCache(), Maker()
+    cache, make = JsonCache(lambda: 1), Maker()
     assert cache.get("web", WEB, make) == b'{"call":1}'
     assert cache.get("web", replace(WEB), make) == b'{"call":1}'
     assert make.calls == 1
 
 
 def test_json_of_a_changed_object_is_made_again():
-    cache, make = JsonCache(), Maker()
+    cache, make = JsonCache(lambda: 1), Maker()
     cache.get("web", WEB, make)
     assert cache.get("web", replace(WEB, error="no free port"), make) == b'{"call":2}'
     assert cache.get("web", WEB, make) == b'{"call":3}'
 
 
 def test_json_is_made_again_for_another_context():
-    cache, make = JsonCache(), Maker()
+    cache, make = JsonCache(lambda: 1), Maker()
     assert cache.get("web", WEB, make) == b'{"call":1}'
     assert cache.get("web", WEB, make, context="root") == b'{"call":2}'
 
 
-def test_least_recently_used_json_is_dropped_first():
-    cache, make = JsonCache(max_bytes=20), Maker()
+@pytest.mark.parametrize(("entries", "size"), [(100, 20), (2, 1000)])
+def test_least_recently_used_json_is_dropped_first(entries: int, size: int):
+    cache, make = JsonCache(lambda: entries, size), Maker()
     for key in ("one", "two", "one", "three"):
         cache.get(key, WEB, make)
     assert cache.get("one", WEB, make) == b'{"call":1}'

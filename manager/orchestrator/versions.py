@@ -1,7 +1,9 @@
 """Deletes old versions of secrets and configs."""
 
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 
+from core.codec import SpecKey
 from core.model import Config, ContainerSpec, Release, Secret, SecretOrConfig, SecretOrConfigKey, Service, Task
 from core.model.secrets_and_configs import key_of, references_of
 from manager.queries.releases import pins
@@ -16,7 +18,8 @@ MAX_WRITES = 50
 class VersionReaper:
     """Implements `manager.state.controller_runner.Controller`.
 
-    A version is deleted when a newer one exists and `is_used` returns False.
+    A version is deleted when a newer one exists and no release, service, previous spec or unfinished task
+    refers to it.
     """
 
     def __init__(self) -> None:
@@ -35,11 +38,12 @@ class VersionReaper:
         for event in events:
             self._observe(event)
         begin = tx.mark
+        uses = _Uses(tx)
         while self._versions:
             if tx.mark - begin >= MAX_WRITES:
                 return now
             kind, item_id = key = self._versions.pop()
-            if key in self._old and tx.secret_or_config(key) is not None and not is_used(tx, key):
+            if key in self._old and tx.secret_or_config(key) is not None and key not in uses:
                 tx.delete(kind, item_id)
                 self._old.discard(key)
         return None
@@ -67,23 +71,40 @@ class VersionReaper:
             self._versions.extend({key_of(reference) for reference in references_of(container)} & self._old)
 
 
-def is_used(view: View, key: SecretOrConfigKey) -> bool:
-    """Return whether a service, its previous spec, a release or an unfinished task refers to the secret or config."""
-    if any(_refers_to(container, key) for service in view.services() for container in _containers(service)):
-        return True
-    return any(pin == key[1] for pin, _ in pins(view)) or any(
-        task.spec_version == version and not is_dead(task)
-        for (service_id, version), spec in view.specs().items()
-        if _refers_to(spec.container, key)
-        for task in view.tasks_of_service(service_id)
-    )
+class _Uses:
+    """The secrets and configs that are in use. Each kind of user is read at most once, and only if necessary."""
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+
+    def __contains__(self, key: SecretOrConfigKey) -> bool:
+        if key[1] in self._pins or key in self._of_services:
+            return True
+        return any(
+            task.spec_version == version and not is_dead(task)
+            for service_id, version in self._task_specs.get(key, ())
+            for task in self._view.tasks_of_service(service_id)
+        )
+
+    @cached_property
+    def _pins(self) -> set[str]:
+        return {pin for pin, _ in pins(self._view)}
+
+    @cached_property
+    def _of_services(self) -> set[SecretOrConfigKey]:
+        containers = (container for service in self._view.services() for container in _containers(service))
+        return {key_of(reference) for container in containers for reference in references_of(container)}
+
+    @cached_property
+    def _task_specs(self) -> dict[SecretOrConfigKey, list[SpecKey]]:
+        found: dict[SecretOrConfigKey, list[SpecKey]] = {}
+        for spec_key, spec in self._view.specs().items():
+            for reference in references_of(spec.container):
+                found.setdefault(key_of(reference), []).append(spec_key)
+        return found
 
 
 def _containers(service: Service) -> list[ContainerSpec]:
     """Return the containers of the service's current and previous spec."""
     specs = (service.spec, service.previous_spec)
     return [spec.task.container for spec in specs if spec is not None]
-
-
-def _refers_to(container: ContainerSpec, key: SecretOrConfigKey) -> bool:
-    return any(key_of(reference) == key for reference in references_of(container))

@@ -25,6 +25,8 @@ from core.model import (
     UpdateState,
 )
 from manager.control import secrets_and_configs
+from manager.orchestrator import VersionReaper
+from tests.support.instructions import count_instructions
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 KINDS: list[SecretOrConfigKind] = [Secret, Config]
@@ -238,3 +240,19 @@ def test_job_does_not_run_again_for_a_new_version() -> None:
     world.renew(2)
     assert world.service(job.id).job_status == before
     assert world.service(job.id).spec.task.container.secrets[0].secret_id == "v2"
+
+
+def work_of_reaper(count: int) -> int:
+    """Return the instructions to check `count` old configs, each of which another service uses."""
+    tx = SmallCluster(nodes=0).store.transaction()
+    for name in map(str, range(count)):
+        container = ContainerSpec(configs=(ConfigReference(name, name, FileTarget(name)),))
+        tx.create(Config(id=name, spec=ConfigSpec(name), superseded_by="new"))
+        tx.create(Service(id=name, spec=spec(1, name=name, container=container)))
+    reaper = VersionReaper()
+    reaper.start(tx, 0)
+    return count_instructions(lambda: reaper.step(tx, (), 0)).total()
+
+
+def test_work_grows_linearly_with_the_old_versions() -> None:
+    assert work_of_reaper(100) < 11 * work_of_reaper(10)

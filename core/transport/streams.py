@@ -12,6 +12,8 @@ from proto.streams_pb2 import StreamEnd, StreamError, StreamFrame
 
 MAX_DATA = 64 << 10
 """The maximum size of a frame's data in bytes. gRPC's cost is mostly per frame, and a pipe holds this much."""
+KEPT_CONNECTIONS = 4
+"""A node keeps this number of connections to a manager for later streams. More streams at once need TLS handshakes."""
 
 
 class Call(Protocol):
@@ -65,10 +67,9 @@ class Stream:
             self._reading.add_done_callback(_mark_as_seen)
         try:
             frame = await asyncio.shield(self._reading)  # gRPC ends the whole call if its `read` is cancelled
-        except grpc.aio.AioRpcError as error:
-            raise error_of(error) from None
-        except (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
-            raise _lost() from None
+        except (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError) as error:
+            error.__traceback__ = None  # `_reading` keeps the error, and this cycle would keep the socket open
+            raise (error_of(error) if isinstance(error, grpc.aio.AioRpcError) else _lost()) from None
         self._reading = None
         if not isinstance(frame, StreamFrame):
             raise _lost()

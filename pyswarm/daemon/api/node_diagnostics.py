@@ -4,12 +4,14 @@ Output can contain secrets. So it goes only into the response, as logs do.
 """
 
 import asyncio
-from collections.abc import Sequence
-from contextlib import aclosing, suppress
+from collections import defaultdict
+from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 
 from core.errors import PyswarmError
 from core.model import LogOptions, Task
+from core.transport.streams import KEPT_CONNECTIONS
 from core.words import pluralize, shortened
 from manager.control import ControlApi
 from manager.diagnosis import Code, Finding, Severity, in_order
@@ -20,7 +22,9 @@ from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
 from pyswarm.daemon.node_api import NodeStreams
 
 _TIMEOUT = 3.0
-"""Seconds in which a node must answer, including the wait for a turn."""
+"""Seconds in which a node must answer a request."""
+_TOTAL_TIMEOUT = 10.0
+"""Seconds for a request, including the wait for its turn."""
 _AT_ONCE = 32
 """The number of requests to nodes that one call has open."""
 _LONGEST_NAMES = 60
@@ -29,9 +33,31 @@ _WITH_OUTPUT = (Code.NOT_READY, Code.FAILING_REQUESTS, Code.OUTLIER)
 """These findings show the output of their task also while it runs."""
 
 
+class _Turns:
+    """Limits the open requests of one call, so that those to each node share a few connections."""
+
+    def __init__(self) -> None:
+        self._of_all = asyncio.Semaphore(_AT_ONCE)
+        self._of_node = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(KEPT_CONNECTIONS))
+        self._deadlines: dict[str, float] = {}
+        """By node id. A node's deadline holds for all further requests, until it responds to one."""
+
+    @asynccontextmanager
+    async def of(self, node_id: str) -> AsyncIterator[None]:
+        """Wait for a turn, and limit the time of the block. Raises TimeoutError, at once for a node that is silent."""
+        clock = asyncio.get_running_loop().time
+        async with asyncio.timeout(_TOTAL_TIMEOUT), self._of_node[node_id], self._of_all:
+            deadline = self._deadlines.setdefault(node_id, clock() + _TIMEOUT)
+            if clock() >= deadline:
+                raise TimeoutError
+            async with asyncio.timeout_at(deadline):
+                yield
+            self._deadlines.pop(node_id, None)
+
+
 async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, streams: NodeStreams) -> list[Finding]:
     """Return the completed findings. If a node does not answer in time, its findings stay as they are."""
-    turns, facts = asyncio.Semaphore(_AT_ONCE), dict[str, asyncio.Task[ContainerFacts | str]]()
+    turns, facts = _Turns(), dict[str, asyncio.Task[ContainerFacts | str]]()
 
     async def complete(finding: Finding) -> list[Finding]:
         task = finding.task
@@ -77,13 +103,12 @@ def _completed(finding: Finding, found: ContainerFacts | str) -> list[Finding]:
     return [finding, Finding(Code.NOT_INSPECTED, Severity.NOTE, message)]
 
 
-async def _output(control: ControlApi, task: Task, turns: asyncio.Semaphore) -> str:
+async def _output(control: ControlApi, task: Task, turns: _Turns) -> str:
     """Return the last lines that the task has written, as far as they can be read."""
     data = b""
     with suppress(PyswarmError, TimeoutError):
         async with (
-            asyncio.timeout(_TIMEOUT),
-            turns,
+            turns.of(task.node_id),
             aclosing(control.logs((), (task.id,), LogOptions(tail=SEARCHED_LINES))) as log,
         ):
             async for lines in log:
@@ -91,11 +116,11 @@ async def _output(control: ControlApi, task: Task, turns: asyncio.Semaphore) -> 
     return data.decode(errors="replace")
 
 
-async def _facts(streams: NodeStreams, task: Task, turns: asyncio.Semaphore) -> ContainerFacts | str:
+async def _facts(streams: NodeStreams, task: Task, turns: _Turns) -> ContainerFacts | str:
     """Return the facts about the task's container, or the reason why they cannot be read."""
     request = StreamRequest(facts=FactsRequest(task_id=task.id))
     try:
-        async with asyncio.timeout(_TIMEOUT), turns, streams.open(task.node_id, request) as stream:
+        async with turns.of(task.node_id), streams.open(task.node_id, request) as stream:
             return (await stream.receive()).facts
     except TimeoutError:
         return f"the task's node has not answered within {_TIMEOUT:g} s"

@@ -1,10 +1,13 @@
 """Streams between a manager and a node, over TLS."""
 
 import asyncio
+import gc
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import grpc
 import pytest
@@ -12,7 +15,7 @@ import pytest
 from core.codec import encode
 from core.errors import FailedPrecondition, NotFound, Unavailable
 from core.model import Node, NodeDescription, NodeState, NodeStatus, Role
-from core.transport.streams import MAX_DATA, Stream
+from core.transport.streams import KEPT_CONNECTIONS, MAX_DATA, Stream
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from manager.control.remote import RemoteControl
@@ -24,6 +27,7 @@ from proto.streams_pb2_grpc import StreamsStub, add_StreamsServicer_to_server
 from tests.support.data.certificates import Issuer
 from tests.support.memory.leading import leading
 from tests.support.refusals import refusal
+from tests.support.waiting import eventually
 from worker.streams import Serve, StreamServer
 
 REQUEST = StreamRequest(engine_call=EngineCall(task_id="t"))
@@ -263,3 +267,35 @@ async def test_leader_names_a_node_whose_version_has_no_streams():
         await agent.welcomed()
         with pytest.raises(FailedPrecondition, match="pyswarm on node host does not have this feature: update it"):
             leader.dispatcher.invite("n1", StreamInvitation())
+
+
+async def test_concurrent_streams_use_the_connections_of_earlier_ones():
+    async with world(echo) as made:
+        connect = Mock(wraps=made.issuer.credentials("w").channel)
+        made.node = StreamServer(connect, {"engine_call": echo})
+        for _ in range(3):
+            async with AsyncExitStack() as streams:
+                for _ in range(KEPT_CONNECTIONS):
+                    stream = await streams.enter_async_context(made.streams.open("w", REQUEST))
+                    await stream.receive()
+            await eventually("the streams have ended", lambda: not made.node._open)
+        assert connect.call_count == KEPT_CONNECTIONS
+
+
+async def test_failed_stream_is_freed_without_a_garbage_collection():
+    """Otherwise its call would keep a socket open."""
+
+    async def read() -> None:
+        raise grpc.RpcError
+
+    gc.disable()
+    try:
+        stream = Stream(Mock(read=read))
+        with suppress(Unavailable):
+            await stream.receive()
+        reference = weakref.ref(stream)
+        del stream
+        await asyncio.sleep(0)
+        assert reference() is None
+    finally:
+        gc.enable()

@@ -26,7 +26,7 @@ MAX_COMMAND = 15_000
 """A command with its payload must fit into HAProxy's buffer, which has 16 kB in the workers of earlier versions."""
 
 _MIN_SPARE_BACKENDS = 50
-_MIN_REMOVED_SERVERS = 2_000
+_MIN_REMOVED_SERVERS = 200
 _MAX_TRUSTED_HOPS = 3
 _SMALL_BODY = 32_000
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")

@@ -52,6 +52,7 @@ class Process:
         self._routes: list[tuple[str, str]] = []
         """By the numbers of their backends."""
         self._activity: Mapping[str, tuple[str, ...]] = {}
+        self._sampled_activity = self._activity
         self._rows: dict[tuple[int, str], Row] = {}
         self._unchecked: list[str] = []
         """The ids of requests that `end_streams` has listed, but not looked at."""
@@ -156,7 +157,10 @@ class Process:
         return increases
 
     async def read_samples(self) -> list[RouteSample]:
-        """Return the sampled requests that have begun or changed since the last call."""
+        """Return the sampled requests that have begun or changed since the last call. Call `read_traffic` first."""
+        if self._activity == self._sampled_activity and not any(row.in_flight for row in self._rows.values()):
+            return []
+        self._sampled_activity = self._activity
         asked_at = time.time_ns()
         found: dict[int, list[SampledRequest]] = {}
         for item in self._sampler.take(await self.ask(*self._sampler.commands()), asked_at):

@@ -42,6 +42,6 @@ def test_invalid_allow_list_keeps_the_route_closed():
 
 def test_removed_servers_cause_a_reload_only_when_they_are_many():
     found = layout(OLD)
-    for removed, expected in ((100, False), (3_000, True)):
+    for removed, expected in ((100, False), (300, True)):
         known = [(0, f"task{number}") for number in range(removed)]
         assert config.needs_reload(found, found, config.capacity_for(found), known) is expected

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from unittest.mock import patch
 
 import aiohttp
 import grpc
@@ -12,6 +13,7 @@ from core.model.requests import SAMPLE_RATE, RequestOutcome
 from core.model.routes import Route
 from tests.support.ports import free_port
 from tests.support.servers.haproxy import Backend, RouterNode, haproxy, node, service
+from worker.router.sampling import Sampler
 
 __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
@@ -40,6 +42,16 @@ async def test_each_request_is_reported_once_without_its_query_and_ids(node, hap
     *found, odd = await seen(node)
     assert found == [*(f"GET /orders/* {name}" for name in outcomes), "POST /pay SUCCESS"]
     assert odd.startswith("GET /*/* ")
+
+
+async def test_tables_are_not_read_without_traffic(node, haproxy, task):
+    await haproxy.curl("http://a.test/first")
+    await seen(node)
+    with patch.object(Sampler, "commands", autospec=True, side_effect=Sampler.commands) as commands:
+        await seen(node)
+        assert not commands.called
+        await haproxy.curl("http://a.test/second")
+        assert await seen(node) == ["GET /first SUCCESS", "GET /second SUCCESS"]
 
 
 async def test_open_request_is_reported_before_and_after_its_response(node, haproxy, task):

@@ -8,6 +8,9 @@ Such connections are also forgotten a second after their end. When a container s
 connections, and then deletes them one by one. If a client has used its port again in between, the engine deletes the
 new connection instead.
 
+So are all other connections that have ended normally. The router opens one for each POST, and with the default of
+120 s, 70 requests a second would fill the table of a server with 1 GB.
+
 Half-closed connections are tracked as long as open ones. By default, the kernel forgets them after 60 s of silence,
 and then cannot translate the addresses of a late response or route it to the entry node.
 """
@@ -19,7 +22,7 @@ _HALF_CLOSED = f"close_wait : {5 * 24 * 3600}"
 _KINDS = {
     # The name, the connections, and their timeouts in seconds. Only the first matching kind applies to a connection.
     "forwarded": ("ct status dnat ", f"syn_sent : 1, time_wait : 1, close : 1, {_HALF_CLOSED}"),
-    "direct": ("", _HALF_CLOSED),
+    "untranslated": ("", f"time_wait : 1, {_HALF_CLOSED}"),
 }
 _FAMILIES = {"ipv4": "ip", "ipv6": "ip6"}
 

@@ -48,6 +48,7 @@ from worker.engine_calls.serving import EngineCalls
 from worker.engine_calls.swarm import serve_swarm_containers, serve_swarm_leave
 from worker.eviction.watch import watch_memory
 from worker.hangs import Check, engine_check
+from worker.network.conntrack_usage import ConntrackUsage
 from worker.network.data_path import DataPath
 from worker.network.node import NodeNetworks, open_networks
 from worker.network.state import KnownNetwork, attached_to
@@ -133,6 +134,7 @@ class Member:
 
     def _new_agent(self, managers: tuple[str, ...], data_path_addr: str, streams: StreamServer) -> Agent:
         tasks_cgroup = self._config.cgroup_parent if self._config.executor == "native" else ""
+        conntrack = ConntrackUsage()
         pressure = Pressure(lambda: self.disks.spaces, cgroup=tasks_cgroup)
         return Agent(
             connect=self._connections.connect,
@@ -149,7 +151,7 @@ class Member:
             networks=self._networks,
             data_path_addr=data_path_addr,
             errors=lambda: (*self._problems, *self._faults.messages),
-            reports=lambda: self.disks.reports,
+            reports=lambda: (*self.disks.reports, *conntrack.reports()),
             shortages=pressure.shortages,
             overloads=Overloads(self.meter, pressure).measure,
             streams=streams,

@@ -132,8 +132,8 @@ def test_connection_to_a_task_address_continues_when_the_hosts_forget_it(mesh: M
         assert [arrives(server, client) for client, server in ends] == [True, True]
 
 
-@pytest.mark.parametrize("path", [PATHS[0], PATHS[-1]])
-def test_forwarded_connection_is_forgotten_soon_after_both_ends_have_closed(mesh: Mesh, path: tuple) -> None:
+@pytest.mark.parametrize("path", [PATHS[0], pytest.param(PATHS[2], marks=pytest.mark.nightly), PATHS[-1]])
+def test_connection_is_forgotten_soon_after_both_ends_have_closed(mesh: Mesh, path: tuple) -> None:
     host = mesh.hosts["node1" if path[0] == "client" else "node2"]
     with ExitStack() as stack:
         port = mesh.connect(stack, path)[0].getsockname()[1]

@@ -114,5 +114,9 @@ async def _relay_log(program: Program) -> str:
 
 
 def _environment() -> dict[str, str]:
-    """Return the daemon's variables without those that may have credentials."""
-    return {key: value for key, value in os.environ.items() if key in ("PATH", "LANG") or key.startswith("PYTHON")}
+    """Return the daemon's variables without those that may have credentials.
+
+    The gateway calls only the daemon's socket, so it need not hold the public CA certificates in memory.
+    """
+    kept = {key: value for key, value in os.environ.items() if key in ("PATH", "LANG") or key.startswith("PYTHON")}
+    return kept | {"SSL_CERT_FILE": os.devnull}

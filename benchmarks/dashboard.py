@@ -77,9 +77,9 @@ async def changing(daemon: Daemon) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def tab(token: str) -> AsyncIterator[None]:
+async def tab(token: str, port: int = PORT) -> AsyncIterator[None]:
     """Keep the dashboard's start page open during the block."""
-    base = f"http://127.0.0.1:{PORT}"
+    base = f"http://127.0.0.1:{port}"
     async with aiohttp.ClientSession() as session:
         async with session.post(f"{base}/session", json={"token": token}) as response:
             key = (await response.json())["key"]

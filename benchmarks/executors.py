@@ -9,20 +9,18 @@ import json
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 
-import psutil
-
 from benchmarks.report import in_turns, publish, report_progress
 from benchmarks.rolling import STAY, start_service, update_seconds
 from benchmarks.sides import CONFIG
-from benchmarks.target import DockerSwarm, Pyswarm, Target
-from pyswarm.tools.dev import Host, Lab
+from benchmarks.target import DockerSwarm, Pyswarm, Target, all_pids, megabytes
+from pyswarm.tools.dev import Lab
 from pyswarm.tools.dev.lab import host_names
 
 MANAGERS, WORKERS = 3, 2
@@ -59,11 +57,11 @@ def update(target: Target) -> float:
 def memory(target: Target) -> dict[str, float]:
     """Return the MB of all daemons and monitors of a worker, without tasks and with 50 idle ones."""
     api, host = target.api(target.leader()), target.lab.host("w1")
-    without = _megabytes(host)
+    without = megabytes(all_pids(host))
     service = target.create(api, "idle", MANY, Placement={"Constraints": [f"node.hostname=={host.name}"]})
     target.wait(lambda: target.running(api, service) == MANY, pause=0.5)
     time.sleep(10)
-    found = {"without_tasks": without, "with_tasks": _megabytes(host)}
+    found = {"without_tasks": without, "with_tasks": megabytes(all_pids(host))}
     _remove(target, service, _IDLE_SECONDS)
     return found
 
@@ -71,18 +69,6 @@ def memory(target: Target) -> dict[str, float]:
 def _remove(target: Target, service: str, pause: float) -> None:
     target.remove(target.api(target.leader()), service)
     time.sleep(pause)
-
-
-def _megabytes(host: Host) -> float:
-    """Count each mapped file once, as on a machine of its own. PSS would divide it among all hosts."""
-    anonymous, files = 0, dict[tuple[str, str], int]()
-    for pid in host.processes().keys() - {host.pid}:
-        with suppress(psutil.NoSuchProcess):  # a short command of a daemon
-            for part in psutil.Process(pid).memory_maps(grouped=False):
-                key = (part.path, part.perms)
-                anonymous += part.anonymous
-                files[key] = max(files.get(key, 0), part.rss - part.anonymous)
-    return (anonymous + sum(files.values())) / 1e6
 
 
 class BareRuntime:

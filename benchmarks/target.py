@@ -4,9 +4,12 @@ import os
 import signal
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
+
+import psutil
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
@@ -168,3 +171,20 @@ class DockerSwarm(Target):
         Path(host.path("/run/docker.pid")).unlink(missing_ok=True)
         host.start_engine()
         host.wait_for_engine()
+
+
+def all_pids(host: Host) -> set[int]:
+    """Return the ids of the host's daemons and monitors, including the engine's."""
+    return {pid for pid in host.processes() if pid != host.pid}
+
+
+def megabytes(pids: Iterable[int]) -> float:
+    """Return the processes' memory with each mapped file once, as on a machine of their own. PSS would divide it."""
+    anonymous, files = 0, dict[tuple[str, str], int]()
+    for pid in pids:
+        with suppress(psutil.NoSuchProcess):  # a short command of a daemon
+            for part in psutil.Process(pid).memory_maps(grouped=False):
+                key = (part.path, part.perms)
+                anonymous += part.anonymous
+                files[key] = max(files.get(key, 0), part.rss - part.anonymous)
+    return (anonymous + sum(files.values())) / 1e6

@@ -15,9 +15,18 @@ try:
 except ModuleNotFoundError:  # up to version 0.2.0
     from pyswarm.node import member
 try:
-    from worker.executor.fake import FakeExecutor  # up to version 0.2.0
+    from worker.executor.fake import FakeExecutor, Script  # up to version 0.2.0
 except ModuleNotFoundError:
-    from tests.support.fakes.fake_executor import FakeExecutor
+    from tests.support.fakes.fake_executor import FakeExecutor, Script
+
+OVERLAY_HOST = "overlay"
+"""A node of this name also accepts tasks with networks."""
+JOB_IMAGE = "simulated-job"
+"""Containers of this image succeed at once. All others run until they are stopped."""
+
+
+def script_of(task: Any) -> Script:
+    return Script(runs_for=0.0 if task.spec.container.image.startswith(JOB_IMAGE) else None)
 
 
 class NoRelay:
@@ -62,12 +71,26 @@ class NoNetworks:
         return ()
 
 
+class SimulatedNetworks(NoNetworks):
+    """Only for the agent: if the rest of the daemon saw these features, it would change the host's firewall."""
+
+    features = ("overlay",)
+
+    async def apply(self, update: Any) -> Any:
+        from core.model import NetworkAck  # the first release has no networks
+
+        return NetworkAck(update.version)
+
+
 if __name__ == "__main__":
     _, hostname, *sys.argv[1:] = sys.argv
     setattr(member, "RelayPorts", NoRelay)  # noqa: B010
     if execution := sys.modules.get("pyswarm.daemon.node.execution"):
-        setattr(execution, "ContainerExecutor", lambda *_, **__: FakeExecutor(hostname))  # noqa: B010
+        setattr(execution, "ContainerExecutor", lambda *_, **__: FakeExecutor(hostname, script=script_of))  # noqa: B010
     else:  # an earlier version
-        setattr(member, "DockerExecutor", lambda *_, **__: FakeExecutor(hostname))  # noqa: B010
+        setattr(member, "DockerExecutor", lambda *_, **__: FakeExecutor(hostname, script=script_of))  # noqa: B010
     setattr(member, "open_networks", lambda *_, **__: NoNetworks())  # noqa: B010
+    if hostname == OVERLAY_HOST:
+        agent = member.Agent
+        setattr(member, "Agent", lambda **parts: agent(**parts | {"networks": SimulatedNetworks()}))  # noqa: B010
     main()

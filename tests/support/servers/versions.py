@@ -69,11 +69,14 @@ class Daemon:
     To run another version, set `source` before `start`.
     """
 
-    def __init__(self, name: str, addr: str, folder: Path, source: Path = PROJECT) -> None:
+    def __init__(
+        self, name: str, addr: str, folder: Path, source: Path = PROJECT, engine: str = "unix:///none"
+    ) -> None:
         self.name = name
         self.addr = addr
         self.source = source
         self._folder = folder
+        self._engine = engine
         self._process: subprocess.Popen[bytes] | None = None
         self.client = Client(f"unix://{folder / 'socket'}")
         folder.mkdir()
@@ -82,11 +85,16 @@ class Daemon:
     def log(self) -> str:
         return (self._folder / "log").read_text()
 
+    @property
+    def pid(self) -> int:
+        assert self._process is not None
+        return self._process.pid
+
     def start(self) -> None:
         script = PROJECT / "tests/support/processes/engineless_daemon.py"
         command = [sys.executable, "-P", str(script), self.name, "daemon", "--metrics-addr", ""]
         command += ["--state-dir", str(self._folder / "state"), "--socket", str(self._folder / "socket")]
-        command += ["--engine", "unix:///none"]
+        command += ["--engine", self._engine]
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
                 command, cwd="/", env={**os.environ, "PYTHONPATH": str(self.source)}, stdout=log, stderr=log

@@ -1,0 +1,89 @@
+"""Measures one idle server with 25 containers: with this version, with version 0.5.0, and with Docker Swarm.
+
+pyswarm also has ten routes and the gateway, which Docker Swarm lacks. The containers themselves do not count, except
+for the router. `python -m benchmarks.footprint` prints JSON. It needs root.
+"""
+
+import argparse
+import time
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import psutil
+
+from benchmarks.report import publish, report_progress
+from benchmarks.target import DockerSwarm, Target, all_pids, megabytes
+from benchmarks.versions import FromSource
+from core.model.routes import Route
+from core.settings.routes import ROUTER_NAME, route_labels
+from tests.support.lab.cluster import SERVE, new_hosts
+from tests.support.servers.versions import PROJECT, RELEASE_0_5, unpack
+
+SERVICES, ROUTES = 25, 10
+SECONDS = 60.0
+"""The time of the measurement, and of the rest before it."""
+_OWN_COMMANDS = ("pyswarm daemon", "ingress.relay", "pyswarm.gateway")
+
+
+def fill(target: Target) -> None:
+    api = target.api(target.leader())
+    task = {"ContainerSpec": {"Image": "busybox:latest", "Args": ["sh", "-c", SERVE]}}
+    for number in range(SERVICES):
+        routes = [Route(f"site{number}.test", port=80, tls="off")] if number < ROUTES else []
+        api.post("/services/create", {"Name": f"site{number}", "Labels": route_labels(routes), "TaskTemplate": task})
+    for number in range(SERVICES):
+        target.wait(lambda name=f"site{number}": target.running(api, name), pause=1)
+
+
+def cpu_seconds(pids: Collection[int]) -> float:
+    """Return the CPU time of the processes, and of the programs that they have run."""
+    total = 0.0
+    for pid in pids:
+        with suppress(psutil.NoSuchProcess):  # a short command of a daemon
+            total += sum(psutil.Process(pid).cpu_times()[:4])
+    return total
+
+
+def at_rest(target: Target) -> dict[str, float]:
+    time.sleep(SECONDS)
+    (host,) = target.hosts
+    own = {pid for pid, command in host.processes().items() if any(part in command for part in _OWN_COMMANDS)}
+    for process in psutil.Process(host.pid).children(recursive=True):
+        with suppress(psutil.NoSuchProcess):
+            if process.name() == "haproxy":
+                own.add(process.pid)
+    groups = {"own": own, "all": own | all_pids(host)}
+    before = {name: cpu_seconds(pids) for name, pids in groups.items()}
+    time.sleep(SECONDS)
+    figures = {}
+    for name, pids in groups.items():
+        figures[f"{name}_cpu_percent"] = 100 * (cpu_seconds(pids) - before[name]) / SECONDS
+        figures[f"{name}_mb"] = megabytes(pids)
+    report_progress(f"{target.name}, with {len(own)} processes of pyswarm: {figures}")
+    return figures
+
+
+def measure(source: Path | None) -> dict[str, float]:
+    """Measure the code in the folder `source`, or Docker Swarm."""
+    with new_hosts(managers=1, workers=0) as cluster:
+        target = DockerSwarm(cluster.lab) if source is None else FromSource(cluster, source)
+        fill(target)
+        if source is not None:
+            cluster.pyswarm("m1", "gateway", "enable", "ops.test", "--no-terminal")
+            target.wait(lambda: cluster.running(ROUTER_NAME), pause=1)
+        return at_rest(target)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--only", action="append", choices=("current", "released", "swarm"))
+    options = parser.parse_args()
+    with TemporaryDirectory() as folder:
+        sources = {"current": PROJECT, "released": unpack(RELEASE_0_5, Path(folder)), "swarm": None}
+        publish("footprint", {name: measure(sources[name]) for name in options.only or sources})
+
+
+if __name__ == "__main__":
+    main()

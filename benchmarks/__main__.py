@@ -44,6 +44,7 @@ RUNS = {
     "takeover_10000": "takeover --agents 10000 --processes 2",
     "rolling": "rolling --only rolling_update --only crash",
     "writes": "writes",
+    "footprint": "footprint",
     "executors": "executors",
     "fleet": "fleet --only one_replica --only many_replicas --only published_replicas",
     "lists": "lists --rounds 1 --only 'docker node ls' --only 'docker service ls' --only 'service ps large'",

@@ -183,11 +183,7 @@ def footprint(target: Target) -> dict[str, Any]:
     before = {pid: _cpu_seconds(pid) for pid in target.pids(leader)}
     time.sleep(20)
     idle = {pid: (_cpu_seconds(pid) - used) / 20 * 100 for pid, used in before.items()}
-    memory = {}
-    for host in target.hosts:
-        memory[host.name] = round(sum(map(_pss_mb, target.pids(host))), 1)
     return {
-        "pss_mb": memory,
         "leader": leader.name,
         "leader_idle_cpu_percent": round(sum(idle.values()), 2),
         "processes": target.processes,
@@ -197,13 +193,6 @@ def footprint(target: Target) -> dict[str, Any]:
 def _cpu_seconds(pid: int) -> float:
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / 100
-
-
-def _pss_mb(pid: int) -> float:
-    for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
-        if line.startswith("Pss:"):
-            return int(line.split()[1]) / 1024
-    return 0.0
 
 
 MEASURES: dict[str, Measure] = {

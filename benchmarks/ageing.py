@@ -168,10 +168,18 @@ class Server:
         return figures
 
     def restart(self) -> Figures:
+        """Restart the daemon. Its simulated containers end with it, so wait until their successors have settled."""
+        old = self._running_tasks()
         self.daemon.stop()
         self.daemon.start()
         wait_for("the daemon leads", self.daemon.leads)
-        return {"restart_s": round(self._cpu_seconds(), 2)}
+        seconds = self._cpu_seconds()
+        wait_for("the tasks are replaced", lambda: len(self._running_tasks() - old) == len(old))
+        time.sleep(_REST)
+        return {"restart_s": round(seconds, 2)}
+
+    def _running_tasks(self) -> set[str]:
+        return {task["ID"] for task in self.daemon.client.get("/tasks") if task["Status"]["State"] == "running"}
 
     def _cpu_ms(self, action: Callable[[], None]) -> int:
         times = []

@@ -52,7 +52,7 @@ class Process:
         self._routes: list[tuple[str, str]] = []
         """By the numbers of their backends."""
         self._activity: Mapping[str, tuple[str, ...]] = {}
-        self._sampled_activity = self._activity
+        self._sampled_activity: Mapping[str, tuple[str, ...]] = {}
         self._rows: dict[tuple[int, str], Row] = {}
         self._unchecked: list[str] = []
         """The ids of requests that `end_streams` has listed, but not looked at."""

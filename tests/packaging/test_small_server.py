@@ -73,6 +73,8 @@ class Server:
 def server() -> Iterator[Server]:
     with virtual_machines() as machines:
         machines.vagrant("up", "m1")
+        # With swap, the kernel would split the shop's huge pages, and free their zeros.
+        machines.on("m1", "echo never >/sys/kernel/mm/transparent_hugepage/enabled")
         yield Server(machines)
 
 
@@ -93,11 +95,12 @@ def test_build_that_lacks_memory_fails_and_says_so(server, builder, step) -> Non
 def test_postgresql_under_load_on_a_full_server_is_left_alone(server) -> None:
     """The tables are larger than the remaining page cache."""
     with server.service("db", "--env POSTGRES_PASSWORD=test postgres:17"):
-        inside = f"docker exec --user postgres {server.until('docker ps --quiet --filter name=db')}"
+        inside = "pyswarm exec --user postgres db"
+        server.until("pgrep -x postgres")
         server.until(f"{inside} pg_isready --host 127.0.0.1 | grep accepting")
         server.run(f"{inside} pgbench --initialize --init-steps dtGp --scale 10 --unlogged-tables")
         total = server.mebibytes("MemTotal")
-        with server.surviving_shop(server.mebibytes("MemAvailable") - total // 10):
+        with server.surviving_shop(server.mebibytes("MemAvailable") - total // 12):  # the kernel's estimate is low
             assert server.mebibytes("MemAvailable") < total // 8
             output = server.run(f"{inside} pgbench --no-vacuum --client 4 --rate 10 --time {_LOAD_SECONDS}")
             print(output, server.run("free -m; cat /proc/pressure/memory"))

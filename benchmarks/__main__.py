@@ -61,7 +61,7 @@ RUNS = {
     "stacks": "stacks",
     "images": "images",
     "releases": "releases",
-    "verdicts": "verdicts --first-seed 1000 --seeds 75",
+    "verdicts": "verdicts --first-seed 1000 --seeds 30",
     "route_rate": "route_rate",
     "outages": "outages --megabytes 200",
     "routes": "routes",

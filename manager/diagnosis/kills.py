@@ -1,6 +1,6 @@
 """Findings about tasks that were killed: after their grace period, or because their node ran out of memory."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from core.clock import SECOND
 from core.model import ContainerSpec, Service, Task, TaskState, TeamSpec
@@ -10,7 +10,7 @@ from core.settings.teams import limits_of
 from core.units import format_duration, format_size
 from manager.diagnosis.remedies import failed_at, lacked_host_memory, remedy
 from manager.queries.finding import Code, Finding, Severity
-from manager.queries.tasks import host_of, label_of, newest
+from manager.queries.tasks import host_of, label_of, newest, replaces_tasks
 from manager.state.store import View
 
 RECENT = 900 * SECOND
@@ -22,11 +22,11 @@ _AS_PID_1 = (
 
 
 def of_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
-    """Yield one finding for the slots whose last stopped task was killed recently."""
+    """Yield one finding for the slots whose last stopped version was killed recently."""
     killed = []
     for tasks in view.slots(service.id).values():
-        last = newest(filter(_was_stopped, tasks))
-        if last is not None and last.status.killed_after and now - failed_at(last) < RECENT:
+        last = _last_kill(tasks)
+        if last is not None and now - failed_at(last) < RECENT:
             killed.append(last)
     if not killed:
         return
@@ -56,6 +56,15 @@ def of_memory_kills(view: View, service: Service, now: int) -> Iterator[Finding]
 
 def of_killed_task(view: View, task: Task) -> Finding:
     return Finding(Code.KILLED, Severity.WARNING, _message(view, task), _remedy(task, task.spec.container))
+
+
+def _last_kill(tasks: Iterable[Task]) -> Task | None:
+    """Return a killed task with the spec of the last stopped one. That may be a spare, which had no requests."""
+    stopped = list(filter(_was_stopped, tasks))
+    last = newest(stopped)
+    if last is None:
+        return None
+    return newest(task for task in stopped if task.status.killed_after and not replaces_tasks(task.spec, last.spec))
 
 
 def _was_stopped(task: Task) -> bool:

@@ -6,12 +6,13 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.model import Mount, MountType, Readiness, ReadyState, ServiceSpec, Task, TaskState
+from core.model import ContainerStatus, Mount, MountType, Readiness, ReadyState, ServiceSpec, Task, TaskState
 from core.model.traffic import RoutingStatus
 from core.settings import updates
 from core.settings.releases import ACTIVE, Cause, Pools, State
 from manager.control.releases.progress import Judge
 from manager.control.releases.steps import cancel_release
+from manager.diagnosis.kills import of_kills
 from manager.queries.clients import drain_timeout_of, has_given_up_clients
 from manager.queries.tasks import is_live, is_wanted
 from tests.support.memory.releases import migration, release_of
@@ -204,3 +205,15 @@ def test_stack_with_a_database_gets_a_spare_only_if_it_has_a_migration(migration
     site = PooledSite(*others, OLD)
     assert site.deploy(*others, NEW).state == State.SUCCEEDED
     assert site.started.count(("api", "api:1")) == (2 if migrations else 1)
+
+
+def test_clean_stop_of_the_spare_does_not_hide_a_kill():
+    site = PooledSite(WEB, OLD)
+    site.deploy(WEB, NEW)
+    stopped = [task for task in site.tasks(site.named("api").id) if not is_live(task)]
+    assert len(stopped) == 2
+    for task in stopped:
+        killed_after = 10 * SECOND * (task.id == site.pooled_id)
+        status = replace(task.status, container=ContainerStatus("c"), killed_after=killed_after, timestamp=site.now)
+        site.write(lambda tx, task=task, status=status: tx.change(tx.task(task.id), status=status))
+    assert "was killed after 10s" in "".join(item.message for item in of_kills(site.store, site.named("api"), site.now))

@@ -214,6 +214,6 @@ def test_clean_stop_of_the_spare_does_not_hide_a_kill():
     assert len(stopped) == 2
     for task in stopped:
         killed_after = 10 * SECOND * (task.id == site.pooled_id)
-        status = replace(task.status, container=ContainerStatus("c"), killed_after=killed_after, timestamp=site.now)
+        status = replace(task.status, container=ContainerStatus("c", killed_after=killed_after), timestamp=site.now)
         site.write(lambda tx, task=task, status=status: tx.change(tx.task(task.id), status=status))
     assert "was killed after 10s" in "".join(item.message for item in of_kills(site.store, site.named("api"), site.now))

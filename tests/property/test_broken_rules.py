@@ -234,11 +234,11 @@ def secrets_not_removed(patch: pytest.MonkeyPatch) -> None:
 
 
 def old_versions_kept(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(versions, "is_used", lambda view, key: True)
+    patch.setattr(versions._Uses, "__contains__", lambda self, key: True)
 
 
 def used_versions_deleted(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(versions, "is_used", lambda view, key: False)
+    patch.setattr(versions._Uses, "__contains__", lambda self, key: False)
 
 
 def used_secrets_removed(patch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,8 @@ from functools import cache, partial
 from core.levels import LEVEL_0_5
 from core.model import Node, NodeState, Task, TaskState
 from manager.queries.conditions import serves
-from manager.queries.impairments import impairment_of, is_avoided
+from manager.queries.impairments import impairment_of
+from manager.queries.last_servers import is_avoided
 from manager.queries.nodes import node_changed
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import is_live

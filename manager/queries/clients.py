@@ -8,6 +8,7 @@ from core.settings.labels import STACK
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.queries.conditions import Condition, condition_of
+from manager.queries.impairments import impairment_of
 from manager.queries.releases import newest_release
 from manager.queries.sidecars import may_serve, with_main_tasks
 from manager.queries.tasks import counts_as_running, is_live, neighbours
@@ -54,7 +55,8 @@ def is_reachable(view: View, task: Task) -> bool:
         return False
     condition = condition_of(view, task)
     if condition is not Condition.SILENT:
-        return condition is Condition.SERVING and not task.is_bypassed
+        is_avoided = task.is_bypassed and impairment_of(view.node(task.node_id)) is not None
+        return condition is Condition.SERVING and not is_avoided
     node = view.node(task.node_id)
     return node is not None and node.status.down_since > 0 and not task.is_bypassed
 

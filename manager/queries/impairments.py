@@ -5,8 +5,6 @@ New tasks and clients avoid such a node where others can serve. None of its runn
 
 from core.model import Node, NodeReport
 from core.model.status import ReportCode
-from manager.queries.last_servers import last_servers
-from manager.state.store import View
 
 _TEXTS: dict[str, str] = {
     ReportCode.HUNG_DISK: "has a disk that hangs",
@@ -34,13 +32,3 @@ def impairment_text(node: Node | None) -> str:
     """Return the impairment as a sentence without its subject; empty if the node has none."""
     report = impairment_of(node)
     return _TEXTS[report.code] if report is not None else ""
-
-
-def is_avoided(view: View, node: Node | None) -> bool:
-    """Return whether new tasks and clients should go to other nodes.
-
-    They should not if a service's last tasks are behind a bad link, because only that node's tasks fully reach them.
-    """
-    if node is None or impairment_of(node) is None:
-        return False
-    return hang_of(node) is not None or not last_servers(view, [node.id])

@@ -10,6 +10,7 @@ from core.settings.service import settings_of
 from manager.queries.bindings import stays_with_data
 from manager.queries.clients import has_active_version
 from manager.queries.conditions import RUNS, condition_of
+from manager.queries.impairments import hang_of, impairment_of
 from manager.queries.nodes import is_silent
 from manager.queries.tasks import is_live
 from manager.state.store import View
@@ -67,3 +68,13 @@ def _may_listen(task: Task) -> bool:
 def _runs_elsewhere(view: View, server: Task, node_ids: Collection[str]) -> bool:
     others = (task for task in view.tasks_of_service(server.service_id) if task.node_id not in node_ids)
     return any(task.is_on_trial == server.is_on_trial and condition_of(view, task) in RUNS for task in others)
+
+
+def is_avoided(view: View, node: Node | None) -> bool:
+    """Return whether new tasks and clients should go to other nodes.
+
+    They should not if a service's last tasks are behind a bad link, because only that node's tasks fully reach them.
+    """
+    if node is None or impairment_of(node) is None:
+        return False
+    return hang_of(node) is not None or not last_servers(view, [node.id])

@@ -9,7 +9,8 @@ from core.clock import SECOND
 from core.levels import LEVEL_0_6
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
 from manager.queries.encryption import is_encrypted_ingress
-from manager.queries.impairments import hang_of, is_avoided
+from manager.queries.impairments import hang_of
+from manager.queries.last_servers import is_avoided
 from manager.queries.members import taken_nodes
 from manager.queries.nodes import is_usable, level_of_node, node_changed
 from manager.queries.pressure import may_be_node_fault

@@ -64,7 +64,7 @@ class Regression:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What the watch of a release has seen."""
+    """Counts the requests and paths of a release's watch, and names the worst paths."""
 
     requests: int = 0
     paths: int = 0

@@ -283,7 +283,7 @@ class WorsePath(TypedDict):
 
 
 class Evidence(TypedDict):
-    """What the watch of a release has seen."""
+    """Counts the requests and paths of a release's watch, and names the worst paths."""
 
     Requests: int
     Paths: int

@@ -7,7 +7,7 @@ from math import ceil, sqrt
 from core.clock import SECOND
 from core.ids import IdSource
 from core.model import Service, Task, TaskState, Trial, UpdateState, UpdateStatus
-from core.model.requests import OUTCOME_TEXTS
+from core.model.requests import OUTCOME_TEXTS, Regression, RequestOutcome
 from core.model.traffic import RouteCounts
 from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
@@ -107,11 +107,8 @@ def too_many_errors(status: Trial, settings: Canary) -> str:
     old_tasks_fail = 100 * status.old_errors > settings.max_errors * status.old_requests
     if old_tasks_fail and not is_clearly_worse(status.errors, status.requests, status.old_errors, status.old_requests):
         return ""
-    compared = f", and {status.old_errors} of {status.old_requests} to the old tasks" if status.old_requests else ""
-    return (
-        f"{status.errors} of {status.requests} requests to the new tasks failed "
-        f"({100 * status.errors / status.requests:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
-    )
+    counts = (status.errors, status.requests, status.old_errors, status.old_requests)
+    return _describe(Regression("", "", RequestOutcome.SERVER_ERROR, *counts), settings)
 
 
 def too_many_aborts(status: Trial, settings: Canary) -> str:
@@ -124,11 +121,8 @@ def too_many_aborts(status: Trial, settings: Canary) -> str:
         return ""
     if old_total and not is_clearly_worse(status.aborts, total, status.old_aborts, old_total):
         return ""
-    compared = f", and on {status.old_aborts} of {old_total} to the old tasks" if old_total else ""
-    return (
-        f"clients gave up on {status.aborts} of {total} requests to the new tasks "
-        f"({100 * status.aborts / total:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
-    )
+    counts = (status.aborts, total, status.old_aborts, old_total)
+    return _describe(Regression("", "", RequestOutcome.NO_RESPONSE, *counts), settings)
 
 
 def is_clearly_worse(bad: int, total: int, old_bad: int, old_total: int) -> bool:
@@ -146,9 +140,20 @@ def _why_broken(logs: Mapping[str, RequestLog], status: Trial, settings: Canary,
             continue
         broken = judge(new, log.baseline(now, old_tasks_since=status.step_started_at), now).broken
         if broken and 100 * broken.failed > settings.max_errors * max(MIN_REQUESTS, len(new)):
-            counts = f"{broken.failed} of {len(new)} requests to the new tasks {OUTCOME_TEXTS[broken.outcome]}"
-            return f"{counts} on {key} (max_errors is {settings.max_errors:g}%)"
+            return f"{_describe(replace(broken, requests=len(new)), settings)}, on {key}"
     return ""
+
+
+def _describe(found: Regression, settings: Canary) -> str:
+    new = f"{found.failed} of {found.requests} requests to the new tasks"
+    old = f"{found.failed_before} of {found.requests_before} to the old tasks"
+    if found.outcome is RequestOutcome.NO_RESPONSE:
+        new = f"clients gave up on {new}"
+        old = f"on {old}"
+    else:
+        new = f"{new} {OUTCOME_TEXTS[found.outcome]}"
+    text = f"{new} ({100 * found.failed / found.requests:.3g}%, max_errors is {settings.max_errors:g}%)"
+    return f"{text}, and {old}" if found.requests_before else text
 
 
 def _started(status: Trial, share: int, now: int) -> Trial:

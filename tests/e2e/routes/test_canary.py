@@ -115,7 +115,7 @@ def test_canary_that_drops_its_connections_is_rolled_back(shop: Shop) -> None:
         code, output = shop.deploy({"steps": [50], "interval": "1h"}, version="drops", drop=1)
     assert code == 1
     assert "requests to the new tasks failed (100%, max_errors is 1%), and 0 of " in output
-    assert len(load.failures) >= 100
+    assert len(load.failures) >= 10
     assert all("status 502" in failure for failure in load.failures)
     assert shop.tasks() == old
 

@@ -1,5 +1,6 @@
 """One virtual machine of 1 GB, with cgroup v2 and systemd, runs out of memory beside a shop."""
 
+import json
 import os
 import shlex
 import time
@@ -63,11 +64,6 @@ class Server:
         finally:
             self.run("swapoff /swap")
 
-    def use(self, executor: str) -> None:
-        if executor == "native" and not self.run("ls -d /var/lib/pyswarm/native.sock 2>/dev/null || true"):
-            self.run("pyswarm leave --force; /pyswarm/vagrant/install native")
-            self.run(f"pyswarm init --advertise-addr {ADDRESSES['m1']} --executor native")
-
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Server]:
@@ -76,6 +72,14 @@ def server() -> Iterator[Server]:
         # With swap, the kernel would split the shop's huge pages, and free their zeros.
         machines.on("m1", "echo never >/sys/kernel/mm/transparent_hugepage/enabled")
         yield Server(machines)
+
+
+@pytest.fixture(scope="module", params=["docker", "native"])
+def each_executor(server: Server, request: pytest.FixtureRequest) -> None:
+    """Switch the executor. There is no way back, so the tests that need the engine come first."""
+    if request.param == "native":
+        server.run("pyswarm leave --force; /pyswarm/vagrant/install native")
+        server.run(f"pyswarm init --advertise-addr {ADDRESSES['m1']} --executor native")
 
 
 @pytest.mark.parametrize(
@@ -107,10 +111,33 @@ def test_postgresql_under_load_on_a_full_server_is_left_alone(server) -> None:
     assert "number of failed transactions: 0 " in output
 
 
+def test_release_without_memory_for_two_never_kills_the_serving_task(server, each_executor) -> None:
+    hold = f"/bin/dd if=/dev/zero of=/held bs={server.mebibytes('MemAvailable') * 7 // 10}M count=1"
+    script = f"mkfifo /held; (head -c 1 >/dev/null; httpd -f) </held & exec {hold}"
+    web = {"image": "busybox", "command": ["sh", "-c", script], "ports": ["8089:80"]}
+
+    def deploy(version: int, **update: str) -> str:
+        changes = {"environment": {"V": version}, "deploy": {"update_config": update}}
+        file = shlex.quote(json.dumps({"services": {"web": web | changes}}))
+        return server.run(f"echo {file} | pyswarm stack deploy --resolve-image never -c - big 2>&1 || true")
+
+    try:
+        assert "Release 1 succeeded" in deploy(1)
+        output = deploy(2)
+        assert "is down while it restarts: one more task needs about" in output
+        assert "Release 2 succeeded" in output
+        assert "OOM" not in server.run("pyswarm service ps --no-trunc big_web")
+        serving = server.run("pgrep -x dd")
+        assert "its node ran out of memory" in deploy(3, order="start-first")
+        assert server.run("pgrep -x dd") == serving
+        assert server.run(f"cat /proc/{serving}/oom_score_adj") == "0"
+    finally:
+        server.run("pyswarm stack rm big")
+        server.until("! pgrep -ox dd >/dev/null && echo gone")
+
+
 @pytest.mark.parametrize("has_swap", [False, True], ids=["no-swap", "swap"])
-@pytest.mark.parametrize("executor", ["docker", "native"])
-def test_task_of_many_small_processes_ends_as_a_whole(server, executor, has_swap) -> None:
-    server.use(executor)
+def test_task_of_many_small_processes_ends_as_a_whole(server, each_executor, has_swap) -> None:
     with (
         server.swap() if has_swap else nullcontext(),
         server.surviving_shop(server.mebibytes("MemAvailable") * 3 // 5),

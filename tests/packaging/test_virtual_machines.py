@@ -181,34 +181,6 @@ def test_daemon_relay_and_router_outlive_a_task_that_takes_all_memory(machines, 
     reader.repeat(visit(node))  # the kernel may also have killed a task of the shop
 
 
-@with_each_executor
-def test_release_without_memory_for_two_never_kills_the_serving_task(machines, reader, node) -> None:
-    available = int(machines.on(node, "grep MemAvailable /proc/meminfo").split()[1])
-    hold = f"dd if=/dev/zero of=/held bs={available * 7 // 10}k count=1"
-    script = f"mkfifo /held; (head -c 1 >/dev/null; httpd -f) </held & exec {hold}"
-    web = {"image": "busybox", "command": ["sh", "-c", script], "ports": ["8089:80"]}
-    stack = f"big-{node}"
-
-    def deploy(version: int, **update: str) -> str:
-        settings = {"placement": {"constraints": [f"node.hostname=={node}"]}, "update_config": update}
-        file = json.dumps({"services": {"web": web | {"environment": {"V": version}, "deploy": settings}}})
-        command = f"pyswarm stack deploy --resolve-image never -c - {stack}"
-        return machines.on("m1", f"echo {shlex.quote(file)} | {command} 2>&1 || true")
-
-    try:
-        assert "Release 1 succeeded" in deploy(1)
-        output = deploy(2)
-        assert "is down while it restarts: one more task needs about" in output
-        assert "Release 2 succeeded" in output
-        assert "OOM" not in reader.do(f"pyswarm service ps --no-trunc {stack}_web")
-        serving = machines.on(node, "pgrep -x dd")
-        assert "its node ran out of memory" in deploy(3, order="start-first")
-        assert machines.on(node, "pgrep -x dd") == serving
-        assert machines.on(node, f"cat /proc/{serving}/oom_score_adj") == "0"
-    finally:
-        reader.do(f"pyswarm stack rm {stack}")
-
-
 def test_node_upgrade_reboots_each_machine(machines, reader) -> None:
     def boots() -> set[str]:
         return {machines.on(node, "cat /proc/sys/kernel/random/boot_id") for node in ADDRESSES}

@@ -191,10 +191,13 @@ class StoreSnapshotRecord(_message.Message):
     TEAM_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
     GATEWAY_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
     """
+    history: _builtins.bytes
+    """A serialized HistoryRing. Backups have none."""
     @_builtins.property
     def spec(self) -> _model_pb2.SharedSpec: ...
     @_builtins.property
@@ -259,13 +262,170 @@ class StoreSnapshotRecord(_message.Message):
         team: _model_pb2.Team | None = ...,
         user: _model_pb2.User | None = ...,
         gateway: _model_pb2.Gateway | None = ...,
+        history: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "history"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
 Global___StoreSnapshotRecord: _TypeAlias = StoreSnapshotRecord  # noqa: Y015
+
+@_typing.final
+class HistoryRing(_message.Message):
+    """The last changes of one kind of object, for `history` and `events`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    IS_OF_RUNS_FIELD_NUMBER: _builtins.int
+    OLDEST_FIELD_NUMBER: _builtins.int
+    COMPLETE_SINCE_FIELD_NUMBER: _builtins.int
+    BLOCKS_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """the name of a field in Change"""
+    is_of_runs: _builtins.bool
+    """whether the runs of cron jobs made the changes"""
+    oldest: _builtins.int
+    """all changes after this log index are kept"""
+    complete_since: _builtins.int
+    """and all changes after this time"""
+    @_builtins.property
+    def blocks(self) -> _containers.RepeatedCompositeFieldContainer[Global___HistoryBlock]: ...
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        is_of_runs: _builtins.bool = ...,
+        oldest: _builtins.int = ...,
+        complete_since: _builtins.int = ...,
+        blocks: _abc.Iterable[Global___HistoryBlock] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "complete_since", b"complete_since", "is_of_runs", b"is_of_runs", "kind", b"kind", "oldest", b"oldest"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HistoryRing: _TypeAlias = HistoryRing  # noqa: Y015
+
+@_typing.final
+class HistoryBlock(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COUNT_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    LAST_VERSION_FIELD_NUMBER: _builtins.int
+    LATEST_TIME_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    size: _builtins.int
+    last_version: _builtins.int
+    latest_time: _builtins.int
+    data: _builtins.bytes
+    """HistoryChanges, compressed with zlib"""
+    def __init__(
+        self,
+        *,
+        count: _builtins.int = ...,
+        size: _builtins.int = ...,
+        last_version: _builtins.int = ...,
+        latest_time: _builtins.int = ...,
+        data: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "data", b"data", "last_version", b"last_version", "latest_time", b"latest_time", "size", b"size"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HistoryBlock: _TypeAlias = HistoryBlock  # noqa: Y015
+
+@_typing.final
+class HistoryChanges(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Row(_message.Message):
+        """`object`, `old` and `spec` are positions in the lists, from 1. 0 means none."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        VERSION_FIELD_NUMBER: _builtins.int
+        POSITION_FIELD_NUMBER: _builtins.int
+        AT_FIELD_NUMBER: _builtins.int
+        SIZE_FIELD_NUMBER: _builtins.int
+        ACTION_FIELD_NUMBER: _builtins.int
+        OBJECT_FIELD_NUMBER: _builtins.int
+        OLD_FIELD_NUMBER: _builtins.int
+        version: _builtins.int
+        position: _builtins.int
+        at: _builtins.int
+        size: _builtins.int
+        action: _builtins.int
+        """a Change.Kind"""
+        object: _builtins.int
+        old: _builtins.int
+        def __init__(
+            self,
+            *,
+            version: _builtins.int = ...,
+            position: _builtins.int = ...,
+            at: _builtins.int = ...,
+            size: _builtins.int = ...,
+            action: _builtins.int = ...,
+            object: _builtins.int = ...,
+            old: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "at", b"at", "object", b"object", "old", b"old", "position", b"position", "size", b"size", "version", b"version"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Object(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        DATA_FIELD_NUMBER: _builtins.int
+        SPEC_FIELD_NUMBER: _builtins.int
+        data: _builtins.bytes
+        spec: _builtins.int
+        def __init__(
+            self,
+            *,
+            data: _builtins.bytes = ...,
+            spec: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "spec", b"spec"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ROWS_FIELD_NUMBER: _builtins.int
+    OBJECTS_FIELD_NUMBER: _builtins.int
+    SPECS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def rows(self) -> _containers.RepeatedCompositeFieldContainer[Global___HistoryChanges.Row]: ...
+    @_builtins.property
+    def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___HistoryChanges.Object]: ...
+    @_builtins.property
+    def specs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    def __init__(
+        self,
+        *,
+        rows: _abc.Iterable[Global___HistoryChanges.Row] | None = ...,
+        objects: _abc.Iterable[Global___HistoryChanges.Object] | None = ...,
+        specs: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["objects", b"objects", "rows", b"rows", "specs", b"specs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HistoryChanges: _TypeAlias = HistoryChanges  # noqa: Y015

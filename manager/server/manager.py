@@ -52,6 +52,7 @@ from manager.state.store import Commit, Store, Transaction
 from manager.state.store.level import level_of
 from manager.streams.logbroker import LogBroker
 from manager.streams.node_streams import OPEN_SECONDS, Streams
+from manager.streams.watch import StoreWithHistory, Watches
 from manager.workloads.autoscaler.readings import Readings
 from manager.workloads.autoscaler.sampler import UsageSampler
 from proto import access_pb2
@@ -83,6 +84,7 @@ class Manager:
         leader_work: "Callable[[Manager], Mapping[str, Part]]" = lambda manager: {},
     ) -> None:
         self.store = Store()
+        self._watches = Watches(self.store)
         self._config = config
         self._leader_work = leader_work
         self._credentials = credentials
@@ -92,7 +94,7 @@ class Manager:
                 config.folder,
                 config.addr,
                 credentials,
-                self.store,
+                StoreWithHistory(self.store, self._watches),
                 bootstrap=bootstrap,
                 timing=timing_for(credentials.timeout_factor, *self.store.size()),
                 unlock_key=key,
@@ -158,6 +160,7 @@ class Manager:
             autoscaling=self._readings.status,
             routing=self._routing_status,
             measure_memory=lambda stack: measure_memory(self.store, self.streams.open, stack),
+            watches=self._watches,
         )
 
     async def _until_connected(self, attachment_id: str) -> None:

@@ -11,7 +11,7 @@ from raft.storage.snapshot import install_file
 from raft.storage.state import State, ends
 
 MIN_GROWTH = 4 << 20
-_GROWTH_FACTOR = 8
+_GROWTH_FACTOR = 4
 """The log is in memory. So a snapshot is due when the log has grown by this multiple of the last snapshot's size, but
 at least by MIN_GROWTH bytes."""
 

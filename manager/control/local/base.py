@@ -59,6 +59,7 @@ class ControlBase:
         autoscaling: Callable[[Sequence[str]], list[AutoscaleStatus]] = lambda service_ids: [],
         router_images: RouterImageMaker | None = None,
         measure_memory: Callable[[str], Awaitable[MemoryUse]] | None = None,
+        watches: Watches | None = None,
     ) -> None:
         self._store = store
         self._replicator = replicator
@@ -75,7 +76,7 @@ class ControlBase:
         self._counts = KnownCounts(store)
         self._findings = KnownFindings(store)
         self._port_errors = PortErrors(store)
-        self._watches = Watches(store)
+        self._watches = watches or Watches(store)
 
     async def _run_on_copy(self, compute: Callable[[Scratch], S]) -> S:
         """Return the result of `compute` for a copy of the store. It runs in a thread, because it may take long."""

@@ -1,6 +1,6 @@
 """Encodes the whole store as chunks of length-delimited records, and decodes them."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from core.codec import SpecKey, contents, decode, pack_specs, parse, unpack_specs
@@ -20,7 +20,8 @@ _LENGTH = 4
 class Frozen:
     """A copy of the store's tables. The objects themselves are shared, because they are immutable."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: Tables, history: Iterable[bytes] = ()) -> None:
+        self._history = history
         self._specs = tables.specs()
         self._objects: dict[str, list[Any]] = {field: tables.all(kind) for field, kind in KINDS.items()}
 
@@ -53,17 +54,22 @@ class Frozen:
             for item in items:
                 record: dict[str, Any] = {field: contents(item)}
                 yield store_pb2.StoreSnapshotRecord(**record)
+        for data in self._history:
+            yield store_pb2.StoreSnapshotRecord(history=data)
 
 
-def thaw(chunks: Iterator[bytes]) -> Tables:
-    """Decode the chunks of `Frozen.chunks`. Raises InvalidArgument for malformed data."""
+def thaw(chunks: Iterator[bytes]) -> tuple[Tables, list[bytes]]:
+    """Return the tables and the history from `Frozen.chunks`. Raises InvalidArgument for malformed data."""
     tables = Tables()
+    history = []
     specs: dict[SpecKey, TaskSpec] = {}
     for data in _split(chunks):
         record: store_pb2.StoreSnapshotRecord = parse(store_pb2.StoreSnapshotRecord, data)
         field = record.WhichOneof("record")
         if field == "spec":
             specs |= unpack_specs([record.spec])
+        elif field == "history":
+            history.append(record.history)
         elif field == "level" and record.level <= LEVEL:
             continue
         elif field in (None, "level"):
@@ -73,7 +79,7 @@ def thaw(chunks: Iterator[bytes]) -> Tables:
                 read_task(record.task, specs) if field == "task" else decode(KINDS[field], getattr(record, field))
             )
             tables.put(item)
-    return tables
+    return tables, history
 
 
 def _split(chunks: Iterator[bytes]) -> Iterator[bytes]:

@@ -1,6 +1,6 @@
 """The replicated state of the cluster. Each manager keeps this state in memory."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 
@@ -73,17 +73,17 @@ class Store(View):
         self.index = index
         self._notify(Commit(index, events, at=proposed_at, size=len(command)))
 
-    def freeze(self) -> Callable[[], Iterator[bytes]]:
-        return Frozen(self._tables).chunks
+    def freeze(self, history: Iterable[bytes] = ()) -> Callable[[], Iterator[bytes]]:
+        return Frozen(self._tables, history).chunks
 
     def thaw(self, index: int, chunks: Iterator[bytes]) -> Callable[[], None]:
-        tables = thaw(chunks)
+        tables, history = thaw(chunks)
 
         def install() -> None:
             self._tables = tables
             self.index = index
             self._expected.clear()
-            self._notify(Commit(index, restored=True))
+            self._notify(Commit(index, restored=True, history=tuple(history)))
 
         return install
 

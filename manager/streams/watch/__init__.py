@@ -2,6 +2,6 @@
 
 from manager.streams.watch.history import NEVER, Changes, History
 from manager.streams.watch.selector import Selector
-from manager.streams.watch.watches import Watches
+from manager.streams.watch.watches import StoreWithHistory, Watches
 
-__all__ = ["NEVER", "Changes", "History", "Selector", "Watches"]
+__all__ = ["NEVER", "Changes", "History", "Selector", "StoreWithHistory", "Watches"]

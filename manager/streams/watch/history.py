@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, fields
+from dataclasses import asdict, dataclass, fields
 from functools import cache
 from heapq import merge
 from itertools import chain, groupby, takewhile
@@ -12,9 +12,10 @@ from typing import Any, cast
 from core.codec import encode
 from core.errors import FailedPrecondition
 from core.model import Service, StoreObject, Task, TaskSpec
-from manager.state.store import STORED, Commit, Event, EventKind, Kind
-from manager.streams.watch.packing import Block, Kept
+from manager.state.store import KINDS, STORED, Commit, Event, EventKind, Kind
+from manager.streams.watch.packing import Block, Kept, pack, unpack
 from manager.streams.watch.selector import ALL_KINDS
+from proto.store_pb2 import HistoryRing
 
 KEPT = 8192
 """The maximum number of changes of each kind of object. With a common limit, changes of tasks would displace all
@@ -60,15 +61,18 @@ class History:
         self._run_rings: dict[Kind, _Ring] = {}
         """The changes of tasks and services by the runs of cron jobs."""
         self._begins_at = 0
-        """The time of the first change after a restored snapshot; 0 if no snapshot was restored."""
+        """The time of the first change after a restored snapshot without a history; otherwise 0."""
         self._reset(version)
 
     def take(self, commit: Commit) -> None:
-        """A restored snapshot clears the history, because the changes that led to the snapshot are unknown."""
+        """A restored snapshot replaces the history with its own, which may be empty."""
         self.version = commit.index
         if commit.restored:
             self._reset(commit.index)
-            self._begins_at = NEVER
+            self._begins_at = 0 if commit.history else NEVER
+            for saved in map(HistoryRing.FromString, commit.history):
+                rings = self._run_rings if saved.is_of_runs else self._rings
+                rings[KINDS[saved.kind]].restore(saved)
         elif self._begins_at == NEVER:
             self._begins_at = commit.at
         for position, event in enumerate(commit.events):
@@ -85,6 +89,14 @@ class History:
             if len(ring.recent) >= 2 * BLOCK:
                 ring.compress()
                 return
+
+    def freeze(self) -> Iterator[bytes]:
+        """Return the present history for a snapshot. It is encoded as it is read, which any thread may do."""
+        if self._begins_at == NEVER:
+            return iter(())
+        encoders = [ring.freeze(self._begins_at, is_of_runs=False) for ring in self._rings.values()]
+        encoders += [ring.freeze(self._begins_at, is_of_runs=True) for ring in self._run_rings.values()]
+        return (encoder() for encoder in encoders)
 
     def after(self, version: int, kinds: Iterable[Kind]) -> list[Changes]:
         """Raises VersionLost if some of the changes are no longer kept."""
@@ -107,12 +119,13 @@ class History:
         return [rings[kind] for kind in kinds for rings in groups if kind in rings]
 
     def _reset(self, version: int) -> None:
-        self._rings = {kind: _Ring(version, self._kept, self._size) for kind in ALL_KINDS}
-        self._run_rings = {kind: _Ring(version, self._kept, self._size) for kind in (Service, Task)}
+        self._rings = {kind: _Ring(kind, version, self._kept, self._size) for kind in ALL_KINDS}
+        self._run_rings = {kind: _Ring(kind, version, self._kept, self._size) for kind in (Service, Task)}
 
 
 class _Ring:
-    def __init__(self, version: int, max_count: int, max_size: int) -> None:
+    def __init__(self, kind: Kind, version: int, max_count: int, max_size: int) -> None:
+        self._kind = kind
         self.oldest = version
         """All changes after this version are kept."""
         self.complete_since = 0
@@ -141,18 +154,40 @@ class _Ring:
         self.recent.append(kept)
 
     def compress(self) -> None:
-        self._blocks.append(Block([self.recent.popleft() for _ in range(BLOCK)]))
+        self._blocks.append(pack([self.recent.popleft() for _ in range(BLOCK)]))
+
+    def freeze(self, begins_at: int, is_of_runs: bool) -> Callable[[], bytes]:
+        saved = HistoryRing(kind=STORED[self._kind].key, is_of_runs=is_of_runs, oldest=self.oldest)
+        saved.complete_since = max(begins_at, self.complete_since)
+        blocks = list(self._blocks)
+        recent = list(self.recent)
+
+        def encoded() -> bytes:
+            newest = (pack(recent[start : start + BLOCK]) for start in range(0, len(recent), BLOCK))
+            for block in chain(blocks, newest):
+                saved.blocks.add(**asdict(block))
+            return saved.SerializeToString()
+
+        return encoded
+
+    def restore(self, saved: HistoryRing) -> None:
+        self.oldest = saved.oldest
+        self.complete_since = saved.complete_since
+        for block in saved.blocks:
+            self._blocks.append(Block(block.count, block.size, block.last_version, block.latest_time, block.data))
+            self._count += block.count
+            self._size += block.size
 
     def after(self, version: int) -> list[Kept]:
         blocks = takewhile(lambda block: block.last_version > version, reversed(self._blocks))
-        older = (kept for block in blocks for kept in reversed(block.changes()))
+        older = (kept for block in blocks for kept in reversed(unpack(block, self._kind)))
         newest_first = chain(reversed(self.recent), older)
         return list(takewhile(lambda kept: kept.order[0] > version, newest_first))[::-1]
 
     def since(self, at: int) -> Iterator[Kept]:
         """Return the changes since `at`. Check all kept changes, because a new leader's clock may be behind."""
         blocks = [block for block in self._blocks if block.latest_time >= at]
-        older = chain.from_iterable(map(Block.changes, blocks))
+        older = (kept for block in blocks for kept in unpack(block, self._kind))
         return (kept for kept in chain(older, tuple(self.recent)) if kept.at >= at)
 
     def _is_full_without(self, block: Block) -> bool:

@@ -1,18 +1,21 @@
 """Streams each change of the store once to every watcher, in the order of the log."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from itertools import islice
 
 from core.errors import InvalidArgument, Unavailable
+from core.levels import LEVEL_0_6
 from core.model import Service, Task
 from manager.queries.sidecars import is_sidecar
 from manager.state.store import Commit, Kind, Store
+from manager.state.store.level import level_of
 from manager.streams.watch.history import Changes, History
 from manager.streams.watch.selector import Selector
 
 _SMALL_CLUSTER = 2_000
-"""With up to this number of nodes and tasks, the history is compressed. Larger clusters need the CPU time more."""
+"""With up to this number of nodes and tasks, the history is compressed, and saved in snapshots. Larger clusters need
+the CPU time more."""
 _ENTRIES_AT_ONCE = 64
 """The number of past log entries to read before other tasks of the event loop may run."""
 
@@ -81,15 +84,36 @@ class Watches:
         finally:
             self._waiting.discard(changed)
 
+    def frozen_history(self) -> Iterator[bytes]:
+        """Return the records for a snapshot. Managers of earlier versions would refuse them."""
+        is_saved = self._is_small_cluster() and self._store.cluster is not None and level_of(self._store) >= LEVEL_0_6
+        return self._history.freeze() if is_saved else iter(())
+
+    def _is_small_cluster(self) -> bool:
+        return sum(self._store.size()) <= _SMALL_CLUSTER
+
     def _take(self, commit: Commit) -> None:
         self._history.take(commit)
-        if sum(self._store.size()) <= _SMALL_CLUSTER:
+        if self._is_small_cluster():
             self._history.compress()
         self._wake()
 
     def _wake(self) -> None:
         for changed in self._waiting:
             changed.set()
+
+
+class StoreWithHistory:
+    """A state machine for Raft whose snapshots also contain the history, so that it outlives a restart."""
+
+    def __init__(self, store: Store, watches: Watches) -> None:
+        self._store = store
+        self._watches = watches
+        self.apply = store.apply
+        self.thaw = store.thaw
+
+    def freeze(self) -> Callable[[], Iterator[bytes]]:
+        return self._store.freeze(self._watches.frozen_history())
 
 
 def _kinds(selectors: Sequence[Selector]) -> frozenset[Kind]:

@@ -10,10 +10,11 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, Unavailable
+from core.levels import LEVEL_0_6
+from core.model import Cluster, ConfigSpec, ContainerSpec, Node, Service, ServiceSpec, Task, TaskSpec
 from core.model import Config as StoredConfig
-from core.model import ConfigSpec, ContainerSpec, Node, Service, ServiceSpec, Task, TaskSpec
 from manager.state.store import Commit, Event, EventKind, Transaction
-from manager.streams.watch import Changes, History, Selector, Watches
+from manager.streams.watch import Changes, History, Selector, StoreWithHistory, Watches
 from manager.streams.watch.history import BLOCK
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.one_manager import OneManager
@@ -252,6 +253,35 @@ def test_compressed_history_reaches_as_far_back_and_has_the_same_changes(limits:
     assert list(compressed.since(since, [Task, Service])) == expected
     with pytest.raises(FailedPrecondition):
         compressed.after(oldest - BLOCK - 1, [Task])
+
+
+@pytest.mark.parametrize("limits", [{"kept": 300}, {"size": 150_000}])
+def test_history_from_a_snapshot_has_the_same_changes_and_limits(limits: dict[str, int]) -> None:
+    commits = task_changes(1400)
+    saved, restored = History(0, **limits), History(0, **limits)
+    for commit in commits[:700]:
+        saved.take(commit)
+        saved.compress()
+    expected = (list(saved.since(0, [Task, Service])), saved.complete_since([Task]))
+    frozen = saved.freeze()
+    saved.take(commits[700])
+    restored.take(Commit(700, restored=True, history=tuple(frozen)))
+    assert (list(restored.since(0, [Task, Service])), restored.complete_since([Task])) == expected
+    with pytest.raises(FailedPrecondition):
+        restored.after(300, [Task])
+    for commit in commits[700:]:
+        restored.take(commit)
+    assert 1100 <= next(restored.since(0, [Task])).version < 1150
+
+
+@pytest.mark.parametrize(("level", "count"), [(LEVEL_0_6, 1), (LEVEL_0_6 - 1, 0)])
+async def test_snapshot_has_the_history_if_all_managers_can_read_it(world: World, level: int, count: int) -> None:
+    await world.put(Cluster(id="c", level=level))
+    version = await world.put(web())
+    restarted = World()
+    restarted.store.restore(version, StoreWithHistory(world.store, world.watches).freeze()())
+    changes, _ = await restarted.watches.changes_since([Selector(id="s1")], 0)
+    assert len(changes) == count
 
 
 async def test_small_cluster_keeps_old_changes_without_their_objects(world: World) -> None:

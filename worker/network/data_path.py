@@ -10,7 +10,7 @@ import asyncio
 import os
 import socket
 import struct
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from enum import IntEnum
@@ -116,35 +116,44 @@ class DataPath:
 
 def judge(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> DataPath:
     """Return the result for the node `hostname`, which has `links` to its partners."""
+    state = DataPathState.CHECKED if links else DataPathState.UNCHECKED
+    if any(link.outgoing is Direction.UNKNOWN and not link.is_closed for link in links.values()):
+        state = DataPathState.CHECKING
+    affected = {peer.node_id for peer, link in links.items() if link.is_closed or link.loses_large}
+    problems = (*_closed_ports(links, hostname, port), *_lost_large_packets(links, hostname))
+    return DataPath(state, len(affected), problems)
 
-    def names(is_closed: Callable[[Link], bool]) -> str:
-        found = (f"{peer.probed_host} ({peer.node_addr})" for peer, link in links.items() if is_closed(link))
-        return ", ".join(sorted(found))
 
-    senders = names(lambda link: link.incoming is Direction.CLOSED)
-    receivers = names(lambda link: link.outgoing is Direction.CLOSED)
-    blocked = sorted(peer.node_id for peer, link in links.items() if link.is_closed)
-    problems = tuple(
-        NodeReport(
-            ReportCode.DATA_PATH,
-            f"packets from {source} do not reach UDP port {port} of {target}, so networks and published ports fail "
-            "between these nodes: open this port between all nodes, in the provider's firewall (security group) and on "
-            "the hosts",
-            tuple(blocked) if len(blocked) < len(links) else (),
-        )
-        for source, target in ((senders, hostname), (hostname, receivers))
-        if source and target
-    )
-    if lossy := {peer.node_id: link.last.mtu for peer, link in links.items() if link.loses_large}:
+def _closed_ports(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> Iterator[NodeReport]:
+    senders = _names(peer for peer, link in links.items() if link.incoming is Direction.CLOSED)
+    receivers = _names(peer for peer, link in links.items() if link.outgoing is Direction.CLOSED)
+    blocked = [peer for peer, link in links.items() if link.is_closed]
+    for source, target in ((senders, hostname), (hostname, receivers)):
+        if source and target:
+            message = (
+                f"packets from {source} do not reach UDP port {port} of {target}, so networks and published ports fail "
+                "between these nodes: open this port between all nodes, in the provider's firewall (security group) "
+                "and on the hosts"
+            )
+            yield NodeReport(ReportCode.DATA_PATH, message, _ids_unless_all(blocked, links))
+
+
+def _lost_large_packets(links: Mapping[NetworkPeer, Link], hostname: str) -> Iterator[NodeReport]:
+    if lossy := {peer: link.last.mtu for peer, link in links.items() if link.loses_large}:
         message = (
-            f"large packets (MTU {min(lossy.values())}) are lost between {hostname} and "
-            f"{names(lambda link: link.loses_large)}, so large requests and responses hang: {MTU_REMEDY}"
+            f"large packets (MTU {min(lossy.values())}) are lost between {hostname} and {_names(lossy)}, so large "
+            f"requests and responses hang: {MTU_REMEDY}"
         )
-        ids = tuple(sorted(lossy)) if len(lossy) < len(links) else ()
-        problems += (NodeReport(ReportCode.LARGE_PACKETS, message, ids),)
-    is_checking = any(link.outgoing is Direction.UNKNOWN and not link.is_closed for link in links.values())
-    state = DataPathState.CHECKING if is_checking else DataPathState.CHECKED if links else DataPathState.UNCHECKED
-    return DataPath(state, len({*blocked, *lossy}), problems)
+        yield NodeReport(ReportCode.LARGE_PACKETS, message, _ids_unless_all(lossy, links))
+
+
+def _names(peers: Iterable[NetworkPeer]) -> str:
+    return ", ".join(sorted(f"{peer.probed_host} ({peer.node_addr})" for peer in peers))
+
+
+def _ids_unless_all(peers: Collection[NetworkPeer], partners: Collection[NetworkPeer]) -> tuple[str, ...]:
+    """Return the ids of the peers' nodes. A report without ids concerns all partners."""
+    return tuple(sorted(peer.node_id for peer in peers)) if len(peers) < len(partners) else ()
 
 
 class Probes:

@@ -288,7 +288,7 @@ class NetworkTable:
             peers = peers_of(task, node, self._ingress, works and is_allowed, shared, works and is_former)
             peers = self._with_tunnel(peers, node)
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
-        is_withheld = peers and not is_allowed and task.desired_state < TaskState.SHUTDOWN
+        is_withheld = peers and (task.is_bypassed or not is_allowed) and task.desired_state < TaskState.SHUTDOWN
         (self._withheld.add if is_withheld else self._withheld.discard)(task.id)
         return self._set_peers(task.id, task.node_id, peers, version, effect)
 

@@ -22,6 +22,7 @@ from core.model import (
     NetworkService,
     NetworkSettings,
     NodeDescription,
+    NodeReport,
     NodeState,
     Service,
     ServiceSpec,
@@ -29,6 +30,7 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
+from core.model.status import ReportCode
 from manager.networks import change_log, network_log, network_state
 from tests.support.memory.network_world import BACK, FRONT, INGRESS, OVERLAY, World, node, peer, task
 
@@ -176,6 +178,15 @@ def test_task_that_stops_is_reported_once_with_the_networks_in_which_it_served()
     assert world.put(stopping).stopping == {("back",): ["a"]}
     assert world.put(replace(stopping, desired_state=TaskState.REMOVE)).stopping == {}
     assert world.put(task("b", desired=TaskState.SHUTDOWN)).stopping == {}
+
+
+def test_stop_of_a_bypassed_task_waits_for_nodes_that_may_still_send_it_clients() -> None:
+    sound = node("n1")
+    hung = replace(sound, description=replace(sound.description, reports=(NodeReport(ReportCode.HUNG_DISK),)))
+    running = task("a", state=TaskState.RUNNING)
+    world = World(BACK, hung, running)
+    world.put(bypassed := replace(running, is_bypassed=True))
+    assert world.put(replace(bypassed, desired_state=TaskState.SHUTDOWN)).stopping == {("back",): ["a"]}
 
 
 def test_new_leader_finds_the_tasks_that_are_starting_or_stopping() -> None:

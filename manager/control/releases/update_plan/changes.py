@@ -137,7 +137,7 @@ class GroupChange:
 
     @cached_property
     def _expected_memory(self) -> dict[Slot, int]:
-        """What the old task and sidecars of each slot hold, but no more than their new limits allow."""
+        """The bytes that the old task and sidecars of each slot hold, up to their new limits."""
         resources = {service.id: service.spec.task.resources for service in self.services}
         limits = {key: item.limits.memory_bytes for key, item in resources.items() if item and item.limits}
 

@@ -11,9 +11,10 @@ from raft.storage.snapshot import install_file
 from raft.storage.state import State, ends
 
 MIN_GROWTH = 4 << 20
-_GROWTH_FACTOR = 4
-"""The log is in memory. So a snapshot is due when the log has grown by this multiple of the last snapshot's size, but
-at least by MIN_GROWTH bytes."""
+"""The log is in memory. So a snapshot is due when the log has grown by this number of bytes."""
+_CHEAP_SNAPSHOT = 3 << 20
+_GROWTH_FACTOR = 8
+"""For each byte by which the last snapshot exceeded _CHEAP_SNAPSHOT, the log may grow by this many more."""
 
 
 class Snapshots:
@@ -71,7 +72,8 @@ class Snapshots:
 
     def _limit_after(self, kept_bytes: int) -> int:
         size = self.path.stat().st_size if self.path.exists() else 0
-        return min(self._snapshot_bytes, kept_bytes + max(MIN_GROWTH, _GROWTH_FACTOR * size))
+        growth = MIN_GROWTH + _GROWTH_FACTOR * max(0, size - _CHEAP_SNAPSHOT)
+        return min(self._snapshot_bytes, kept_bytes + growth)
 
     def _install_written(self, ready: ev.SnapshotReady) -> int:
         """Install the snapshot if it is the latest. Return the index of the first log entry to keep."""

@@ -13,7 +13,7 @@ from core.model.router_messages import RouterTraffic
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, State
 from core.settings.service import settings_of
-from manager.queries.releases import releases_of
+from manager.queries.releases import releases_of, services_of
 from manager.state.store import View
 from manager.verdict.request_log import RequestLog, from_sums
 
@@ -59,11 +59,16 @@ def _as_received(request: SampledRequest, sent_at: int, now: int) -> SampledRequ
 
 
 def _unproved_periods(view: View, stack: str) -> list[range]:
+    """Return the times whose requests say nothing about a version that has passed."""
+    servers = {name for name, item in services_of(view, stack).items() if settings_of(item.spec).ready.ports}
     periods = []
     for release in releases_of(view, stack):
+        had_outage = any(
+            member.plan.has_outage for member in release.services if member.plan and member.name in servers
+        )
         if release.state in ACTIVE:
             periods.append(range(release.meta.created_at, maxsize))
-        elif release.state in (State.REVERTED, State.SUPERSEDED):
+        elif release.state in (State.REVERTED, State.SUPERSEDED) or had_outage:
             ended_at = release.ended_at or release.meta.updated_at
             periods.append(range(release.meta.created_at, ended_at + _SWITCH_BACK))
     return periods

@@ -59,6 +59,16 @@ def test_broken_path_is_named_in_the_evidence_but_not_in_the_cause():
     assert "orders" not in release.cause.message
 
 
+def test_announced_outage_of_the_last_release_is_not_counted_as_usual():
+    site = visited(app("db", "db:1", **STOP_FIRST))
+    site.send(web("web:1"), app("db", "db:2", **STOP_FIRST))
+    visit(site, {"GET /": [ERROR] * 20})
+    assert site.finish(2).state == State.SUCCEEDED
+    site.send(web("web:2"), app("db", "db:2", **STOP_FIRST))
+    serve(site, 3, {"GET /": [ERROR] * 4})
+    assert "and 0 of 50 before" in site.finish(3).cause.message
+
+
 def test_watch_waits_for_a_path_that_hangs():
     site = visited()
     site.send(web("web:2"))

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from core.model import Node, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
-from core.model.status import ReportCode
 from core.versions import mixed_versions
 from manager.diagnosis.nodes import of_nodes, subject_of_node
 from manager.diagnosis.releases import of_expiries, of_releases
@@ -13,7 +12,7 @@ from manager.diagnosis.route_check import RouteCheck
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
 from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind, about, subject_of
-from manager.queries.impairments import impairment_of
+from manager.queries.impairments import has_hung_disk
 from manager.routing.certificates.findings import of_gateway
 from manager.state.store import View
 from manager.storage.paths.advice import of_paths
@@ -58,8 +57,7 @@ def of_managers(nodes: Iterable[Node]) -> Iterator[Finding]:
     spare = reachable - (len(managers) // 2 + 1)
     effect = f"the cluster can lose {spare} more" if spare > 0 else "one more failure stops all changes"
     for node in lost:
-        report = impairment_of(node)
-        repair = "repair its disk" if report is not None and report.code == ReportCode.HUNG_DISK else "restart it"
+        repair = "repair its disk" if has_hung_disk(node) else "restart it"
         yield Finding(
             Code.QUORUM,
             Severity.ERROR,

@@ -3,7 +3,7 @@
 import os
 import platform
 import socket
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from aiohttp import web
@@ -15,6 +15,7 @@ from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
 from core.ports import DATA_PATH_PORT
+from manager.queries.impairments import has_hung_disk
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_zero
@@ -140,7 +141,7 @@ def _without_engine() -> api.Info:
     }
 
 
-def quorum_warnings(nodes: Iterable[Node]) -> list[str]:
+def quorum_warnings(nodes: Collection[Node]) -> list[str]:
     """Return a warning if the failure of one more manager would end the quorum. A single manager causes no warning."""
     managers = [node.manager for node in nodes if node.manager is not None]
     reachable = sum(manager.reachability is Reachability.REACHABLE for manager in managers)
@@ -148,8 +149,9 @@ def quorum_warnings(nodes: Iterable[Node]) -> list[str]:
         return []
     if reachable == len(managers):
         return [_TWO_MANAGERS]
+    repair = "Repair the disks of" if any(has_hung_disk(node) for node in nodes if node.manager) else "Restart"
     return [
         f"WARNING: {reachable} of {len(managers)} managers can be reached: one more failure stops all changes. "
-        "Restart the unreachable managers, or remove them with `pyswarm node demote` and `pyswarm node rm` and "
+        f"{repair} the unreachable managers, or remove them with `pyswarm node demote` and `pyswarm node rm` and "
         "add new ones."
     ]

@@ -1,8 +1,11 @@
 """Warnings if the failure of one more manager would lose the quorum."""
 
+from dataclasses import replace
+
 import pytest
 
-from core.model import ManagerStatus, Node, Reachability
+from core.model import ManagerStatus, Node, NodeDescription, NodeReport, Reachability
+from core.model.status import ReportCode
 from pyswarm.daemon.api.handlers.system import quorum_warnings
 
 
@@ -32,3 +35,9 @@ def test_no_warning_for_fewer_than_two_managers(managers: int) -> None:
 def test_two_managers_cause_a_warning() -> None:
     (warning,) = quorum_warnings(nodes(2, 2))
     assert "Add a third, or demote one" in warning
+
+
+def test_no_restart_is_advised_for_a_disk_that_hangs():
+    hung = NodeDescription(reports=(NodeReport(ReportCode.HUNG_DISK),))
+    (warning,) = quorum_warnings([replace(node, description=hung) for node in nodes(3, 2)])
+    assert "Repair the disks of the unreachable managers" in warning

@@ -56,6 +56,7 @@ class Placed(NamedTuple):
     node_id: str
     copies: int
     """The number of the service's tasks on the node, with the placed one."""
+    has_memory: bool
 
 
 class DryRun:
@@ -110,9 +111,9 @@ class DryRun:
         task = replace(demand.task, id=f"imagined-{next(self._numbers)}", node_id=info.id, generic=generic)
         self._nodes.place(task, info, wanted)
         self._undo_steps.append(partial(self._nodes.forget, task))
-        self._add_memory(info.id, -demand.memory)
-        self.placements.append(Placed(info.id, info.tasks_of(task.service_id)))
+        self.placements.append(Placed(info.id, info.tasks_of(task.service_id), not self._is_short(info.id, demand)))
         self._undo_steps.append(self.placements.pop)
+        self._add_memory(info.id, -demand.memory)
         return task
 
     def lacks_memory(self, demand: Demand) -> bool:

@@ -6,10 +6,11 @@ A measurement is only an estimate for the next version. So a limit makes a node 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from core.model import Task
+from core.model import Task, TaskState, UpdateOrder
 from core.settings.releases import ACTIVE
 from manager.queries.releases import member_of, safe_release_of
-from manager.queries.tasks import is_wanted
+from manager.queries.tasks import is_dirty, is_wanted, neighbours
+from manager.queries.update_order import planned_order
 from manager.queries.waits import may_still_run
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
@@ -48,10 +49,24 @@ def full_nodes(view: View, nodes: Nodes, task: Task) -> Iterator[NodeInfo]:
 
 
 def may_await_memory(view: View, task: Task) -> bool:
-    """Return whether the task's slot still has an old task, while another task of the service will soon end."""
-    present = [other for other in view.tasks_of_service(task.service_id) if may_still_run(view, other)]
-    if task.replaces or not any(is_wanted(other) and slot_of(other) == slot_of(task) for other in present):
+    """Return whether another task of the service will soon end, and no slot lacks its task meanwhile."""
+    if task.replaces:
         return False
+    present = [other for other in view.tasks_of_service(task.service_id) if may_still_run(view, other)]
+    if not any(is_wanted(other) and slot_of(other) == slot_of(task) for other in present):
+        return is_added_before_stops(view, task)
     places = {(slot_of(other), other.is_on_trial) for other in present}
     has_overlap = len(places) < len(present)
     return has_overlap or not all(map(is_wanted, present))
+
+
+def is_added_before_stops(view: View, task: Task) -> bool:
+    """Return whether the task is an added replica without a node, and old tasks will stop first to free memory."""
+    service = view.service(task.service_id)
+    if service is None or task.status.state is not TaskState.PENDING or not task_limits_of(view, task):
+        return False
+    is_added = all(other.id == task.id for other in neighbours(view, task))
+    if not is_added or planned_order(view, service) is not UpdateOrder.STOP_FIRST:
+        return False
+    present = (other for other in view.tasks_of_service(service.id) if may_still_run(view, other))
+    return any(is_dirty(view, other, service) for other in present)

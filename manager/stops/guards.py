@@ -51,6 +51,7 @@ from manager.queries.update_order import (
     starts_first,
 )
 from manager.queries.waits import may_still_run, restart_condition, runs_to_its_end
+from manager.scheduler.memory import is_added_before_stops
 from manager.scheduler.verdicts import could_replace, fits_any_node, objections_on
 from manager.state.store import Slot, View
 
@@ -374,8 +375,8 @@ def _restarting_slots(stop: Stop) -> Iterator[Slot]:
 
 
 def _is_restarting(view: View, tasks: Sequence[Task]) -> bool:
-    """Return whether no task of a slot serves, but one is on its way. One that finds no node is not."""
-    if any(serves(view, task) for task in tasks):
+    """Return whether no task of a slot serves, but one is on its way. One without a node or memory is not."""
+    if any(serves(view, task) or is_added_before_stops(view, task) for task in tasks):
         return False
     wanted = (task for task in tasks if is_wanted(task) and not is_unplaceable(task))
     return any(

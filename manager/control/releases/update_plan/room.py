@@ -6,6 +6,7 @@ room for the later ones: a switch, else batches, else stop-first.
 Room means reservations and measured memory. Memory only decides about overlaps and nodes: it makes no task unplaceable.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -135,10 +136,10 @@ def _last_resorts(run: DryRun, change: GroupChange, wished: UpdatePlan) -> Itera
 
 
 def _memory_figures(run: DryRun, change: GroupChange) -> str:
-    """Return the figures of the task that fits worst, once the added replicas have their nodes."""
+    """Return the figures of the task that fits worst, once the added replicas that fit have their nodes."""
     mark = run.mark
     for step in change.steps:
-        if step.old is None:
+        if step.old is None and not run.lacks_memory(step.new):
             run.place(step.new)
     demands = [step.new for step in change.steps if step.old is not None]
     worst = max(demands, key=lambda demand: (run.lacks_memory(demand), demand.memory))
@@ -210,7 +211,10 @@ def _with_task_limits(run: DryRun, plans: Plans, at_once: bool = False) -> Plans
         first = len(run.placements)
         if _carry_out(run, change, plan, keeps_old=at_once) and change.memory:
             limits = dict.fromkeys(run.available, 0)
-            for node_id, copies in run.placements[first:]:
+            present = Counter(task.node_id for task in change.replaced)
+            for node_id, copies, has_memory in run.placements[first:]:
+                if plan.method == Method.STOP_FIRST and not has_memory:
+                    copies = present[node_id]  # an added replica waits until the old tasks have ended
                 if node_id in limits:
                     limits[node_id] = max(limits[node_id], copies)
             found[change] = replace(plan, task_limits=limits)

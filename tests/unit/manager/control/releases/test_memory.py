@@ -90,6 +90,21 @@ def site() -> Site:
     return site
 
 
+@pytest.mark.parametrize("before", [1, 2])
+def test_added_replicas_without_memory_wait_until_the_old_tasks_have_ended(before: int):
+    site = three_nodes()
+    site.deploy(app("web", "web:1", before))
+    old = set(site.serving("web"))
+    plan = plans_of(send(site, (0, 0, 0), app("web", "web:2", 4)))["web"]
+    assert "no suitable node has more than 512MiB" in plan.why
+    site.keeps_running = old
+    site.run(5)
+    assert site.running_images("web") == ["web:1"] * before
+    site.keeps_running = set()
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.running_images("web") == ["web:2"] * 4
+
+
 def test_demanded_start_first_is_tried(site: Site):
     plan = plans_of(send(site, (0, 0, 0), app("web", "web:2"), may_stop_first=()))["web"]
     assert (plan.may_lack_memory, plan.has_outage, plan.unplaceable) == (True, False, "")

@@ -100,7 +100,7 @@ class Task:
     is_safe: bool = False
     """Whether its service had the release policy `safe` when the task was allocated."""
     is_unproved: bool = False
-    """Whether its release has yet to pass, so that it is the first to die for memory."""
+    """Whether its release or update has yet to pass, so that it is the first to die for memory."""
     is_leaving: bool = False
     """Whether the task only runs on until another task of its slot does. See `manager.orchestrator.moves`."""
     is_bypassed: bool = False

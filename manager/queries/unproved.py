@@ -1,24 +1,38 @@
-"""Says which tasks a node gives up first when it runs out of memory: the new ones of a release that has not passed."""
+"""Says which tasks a node gives up first when it runs out of memory: the new ones of an update that has not passed."""
 
-from core.model import MountType, ReleasedService, Task
+from core.model import MountType, ReleasedService, Service, Task, UpdateState
 from core.settings.releases import Action, Method, State
+from core.settings.service import settings_of
 from manager.queries.releases import has_mark, is_past_watch, member_of, safe_release_of
+from manager.queries.update_order import starts_first
 from manager.state.store import View
 
 
 def awaits_proof(view: View, task: Task) -> bool:
-    """Return whether the task has its spec from a running release of the policy `safe` that may still fail.
+    """Return whether the task has its spec from a release or an update under the policy `safe` that may still fail.
 
     Jobs, migrations and the only writer of existing data are exempt, because a revert does not undo their kill.
     """
     service = view.service(task.service_id)
-    release = safe_release_of(view, service) if service else None
-    if service is None or release is None or release.state != State.RUNNING or is_past_watch(release):
+    if service is None or service.spec.mode.is_job:
         return False
-    if not has_mark(release, service) or service.spec.mode.is_job or task.spec != service.spec.task:
+    release = safe_release_of(view, service)
+    if release is None:
+        return _is_updated_by_hand(view, service) and task.spec == service.spec.task
+    if release.state != State.RUNNING or is_past_watch(release):
+        return False
+    if not has_mark(release, service) or task.spec != service.spec.task:
         return False
     member = member_of(release, service)
     return member is not None and not member.is_one_shot and not _keeps_data(member, task)
+
+
+def _is_updated_by_hand(view: View, service: Service) -> bool:
+    """Return whether `service update` starts tasks beside the old ones, with the order that `safe` has set."""
+    status = service.update_status
+    if status is None or status.state not in (UpdateState.UPDATING, UpdateState.PAUSED):
+        return False
+    return settings_of(service.spec).has_safe_defaults and starts_first(view, service)
 
 
 def _keeps_data(member: ReleasedService, task: Task) -> bool:

@@ -6,6 +6,7 @@ The score is set on the processes. A container's own setting cannot change, and 
 from core.linux.cgroups import cgroup_of
 from core.linux.priority import HIGHEST_OOM_SCORE, replace_oom_scores
 from core.model import ContainerStatus, Task
+from core.settings.service import settings_of
 
 _PASSES = 3
 """A process that is forked during a pass may inherit the former score."""
@@ -13,7 +14,8 @@ _PASSES = 3
 
 def set_oom_scores(task: Task, container: ContainerStatus | None) -> None:
     """Raise or restore the scores of the container's processes, unless the spec or a process has chosen one."""
-    if container is None or not task.is_safe or task.spec.container.oom_score_adj:
+    may_be_raised = task.is_safe or settings_of(task.spec).has_safe_defaults
+    if container is None or not may_be_raised or task.spec.container.oom_score_adj:
         return
     cgroup = cgroup_of(container.pid, container.container_id)
     if cgroup is None:

@@ -91,7 +91,8 @@ class ReleaseSupervisor:
             return ()
         stack = item.spec.labels[STACK]
         is_followed = stack in self._earliest or stack in self._empty_since or stack in self._with_handover
-        return [stack] if is_followed or _is_urgent(item) or event.kind is EventKind.DELETE else ()
+        is_followed |= _is_urgent(item) or _has_new_update_state(item, event.old)
+        return [stack] if is_followed or event.kind is EventKind.DELETE else ()
 
     def _check(self, tx: Transaction, stack: str, now: int) -> None:
         self._earliest.pop(stack, None)
@@ -142,6 +143,13 @@ class ReleaseSupervisor:
 
 def _is_urgent(item: StoreObject) -> bool:
     return isinstance(item, Release) or (isinstance(item, Service) and reported_failure(item) is not None)
+
+
+def _has_new_update_state(service: Service, old: StoreObject | None) -> bool:
+    """Return whether an update outside a release may have proved its tasks."""
+    if service.release is not None or not isinstance(old, Service) or old.update_status is None:
+        return False
+    return service.update_status is None or service.update_status.state is not old.update_status.state
 
 
 def _mark_proved(tx: Transaction, stack: str) -> bool:

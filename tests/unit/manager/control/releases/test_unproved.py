@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.model import Availability, NodeSpec, Shortage, TaskState
+from core.settings.ready import START_PERIOD
 from core.settings.releases import Cause, State
 from manager.dispatcher.assignments import NodeAssignments
 from manager.queries.tasks import is_live
@@ -39,6 +40,18 @@ def test_serving_tasks_of_a_superseded_release_outrank_the_next_ones():
     site.send(app("web", "slow:9"))
     site.run(3)
     assert unproved(site) == ["slow:9"]
+
+
+def test_new_tasks_of_a_service_update_are_unproved_until_it_is_complete():
+    site = Site()
+    site.deploy(app("web", "web:1", labels={START_PERIOD: "1m"}))
+    service = site.named("web")
+    task = replace(service.spec.task, container=replace(service.spec.task.container, image="web:2"))
+    site.update(service.id, replace(service.spec, task=task))
+    site.run(3)
+    assert unproved(site) == ["web:2"]
+    site.run(60)
+    assert (site.running_images("web"), unproved(site)) == (["web:2"], [])
 
 
 def test_databases_and_migrations_are_exempt():

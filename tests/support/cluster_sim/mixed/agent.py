@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND, SECOND
 from core.model import NodeDescription, Readiness, ReadyState, Task, TaskState, TaskStatus
+from core.model.status import Shortage
 from core.settings import ready
 from core.settings.routes import valid_routes
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
@@ -116,7 +117,15 @@ class MixedAgent(SimAgent):
     def _set_status(self, held: HeldTask, status: TaskStatus) -> None:
         if status.state is TaskState.RUNNING:
             status = replace(status, readiness=_readiness(held.task))
+        elif status.state is TaskState.FAILED and _takes_all_memory(held):
+            self._containers.tell(held.task, "was evicted")
+            status = replace(status, evicted_memory=1 << 30, shortage=Shortage.MEMORY)
         super()._set_status(held, status)
+
+
+def _takes_all_memory(held: HeldTask) -> bool:
+    """Return whether the task's crash or kill is an eviction by its node. That is so for a third of the versions."""
+    return held.status.state is TaskState.RUNNING and held.task.spec_version % 3 == 0
 
 
 def _error_of(task: Task, call: Call | None) -> str:

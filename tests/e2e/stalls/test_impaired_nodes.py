@@ -14,7 +14,7 @@ from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host, disk
 from tests.e2e.unattended.cluster_actions import GATEWAY, status
 from tests.support.lab.cluster import Cluster, new_hosts
-from tests.support.lab.shop import HOST, Shop, cgi, script
+from tests.support.lab.shop import HOST, Shop, cgi, script, web
 from tests.support.servers.receivers import Receiver, web_hook
 from tests.support.waiting import wait_for
 
@@ -145,6 +145,23 @@ def test_visitors_avoid_a_node_whose_engine_hangs(shop: Shop, receiver: Receiver
     shop.cluster.wait_ready(3)
     shop.deploy(services("2"))
     wait_for_pages(shop, "2 m1", "2 w1", "2 w2")
+
+
+def test_only_replica_serves_while_its_engine_hangs_and_recovers(nodes: Cluster, tmp_path) -> None:
+    shop = Shop(nodes, tmp_path)
+    for version in ("1", "2"):
+        shop.deploy({"web": web(version, deploy={"placement": {"constraints": ["node.role==worker"]}})})
+    (first,) = nodes.running("shop_web")
+    name = nodes.api("m1").get(f"/nodes/{first['NodeID']}")["Description"]["Hostname"]
+    with shop.requests() as requests:
+        with stopped_engine(nodes.host(name)):
+            wait_for("a replacement runs", lambda: shop.running() - {first["ID"]}, 180)
+            requests.wait_for("2")
+        nodes.wait_ready(3)
+        wait_for("one task is left", lambda: len(shop.running()) == 1, 120)
+        for _ in range(20):
+            requests.wait_for("2")
+    assert requests.failures == []
 
 
 def test_visitors_avoid_a_node_that_loses_large_packets(shop: Shop, receiver: Receiver) -> None:

@@ -2859,6 +2859,7 @@ class TaskStatus(_message.Message):
     HAS_POOL_FIELD_NUMBER: _builtins.int
     HAS_ROOM_FOR_SPARE_FIELD_NUMBER: _builtins.int
     EVICTED_MEMORY_FIELD_NUMBER: _builtins.int
+    IS_HOST_OOM_FIELD_NUMBER: _builtins.int
     timestamp: _builtins.int
     state: _builtins.int
     message: _builtins.str
@@ -2871,6 +2872,7 @@ class TaskStatus(_message.Message):
     has_pool: _builtins.bool
     has_room_for_spare: _builtins.bool
     evicted_memory: _builtins.int
+    is_host_oom: _builtins.bool
     @_builtins.property
     def container(self) -> Global___ContainerStatus: ...
     @_builtins.property
@@ -2895,10 +2897,11 @@ class TaskStatus(_message.Message):
         has_pool: _builtins.bool = ...,
         has_room_for_spare: _builtins.bool = ...,
         evicted_memory: _builtins.int = ...,
+        is_host_oom: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "readiness", b"readiness"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "has_pool", b"has_pool", "has_room_for_spare", b"has_room_for_spare", "has_written", b"has_written", "is_converting", b"is_converting", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "has_pool", b"has_pool", "has_room_for_spare", b"has_room_for_spare", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,6 +17,13 @@ class OutOfMemoryError(ExitError):
     """The kernel has killed the task's process for lack of memory, within the task's limit or on the host."""
 
 
+class HostMemoryError(OutOfMemoryError):
+    """The host has run out of memory."""
+
+    def __init__(self, code: int) -> None:
+        super().__init__(code, "its node ran out of memory (OOM)")
+
+
 class UnhealthyError(TaskError):
     """The task's process runs, but its health check fails."""
 

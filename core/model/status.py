@@ -324,6 +324,8 @@ class TaskStatus:
     """With `has_pool`: whether the node has free memory for another such task."""
     evicted_memory: int = 0
     """The bytes that the task used, if its node has ended it for lack of memory; else 0."""
+    is_host_oom: bool = False
+    """Whether the task was killed for its node's memory, and not for its own limit."""
 
     @property
     def killed_after(self) -> int:

@@ -49,6 +49,8 @@ def of_memory_kills(view: View, service: Service, now: int) -> Iterator[Finding]
     action = f"killed its largest process, in {label_of(view, task)}"
     if task.status.evicted_memory:
         action = f"ended {label_of(view, task)}, which used {format_size(task.status.evicted_memory)}"
+    elif task.is_unproved:
+        action = f"killed the new task {label_of(view, task)}"
     message = f"{host_of(view, task)} ran out of memory, and {action}"
     words, command = remedy(view, task)
     yield Finding(Code.OUT_OF_MEMORY, Severity.WARNING, message, words, command=command)

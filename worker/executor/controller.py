@@ -12,6 +12,7 @@ from typing import Any
 
 from core.clock import SECOND
 from core.docker.images import engine_name
+from core.linux.kernel_log import was_killed_within_limit
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
 from core.settings import kills
@@ -51,7 +52,7 @@ from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy
 from worker.router.supervision import supervise
-from worker.task_errors import ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
+from worker.task_errors import ExitError, HostMemoryError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
 from worker.volumes.first_copies import FirstCopies
 
 _END_TIMEOUT = 5.0
@@ -417,7 +418,8 @@ class ContainerController:
             if code:
                 cause = _HOST_RESTARTED if container.ended_with_host else await self._containers.why_ended(container)
                 if cause == OUT_OF_MEMORY:
-                    raise OutOfMemoryError(code, cause)
+                    is_of_host = await asyncio.to_thread(was_killed_within_limit, container.id)
+                    raise HostMemoryError(code) if is_of_host else OutOfMemoryError(code, cause)
                 raise ExitError(code, cause or default_cause)
             if container.ended_with_host and self._task.job_iteration is None:
                 self._observed = dataclasses.replace(self._observed, reason=_HOST_RESTARTED)

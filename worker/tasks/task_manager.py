@@ -16,7 +16,14 @@ from core.settings.teams import limits_of
 from core.units import format_size
 from worker.executor import Controller, machine
 from worker.executor.containers import StartError
-from worker.task_errors import BlockedError, ExitError, OutOfMemoryError, TaskError, TemporaryError, UnhealthyError
+from worker.task_errors import (
+    BlockedError,
+    HostMemoryError,
+    OutOfMemoryError,
+    TaskError,
+    TemporaryError,
+    UnhealthyError,
+)
 from worker.tasks.groups import Groups
 
 RETRY_DELAY = 1.0
@@ -225,18 +232,18 @@ class TaskManager:
 
     def _fail(self, reason: str, error: Exception) -> None:
         """Report the task's failure, with the facts by which the managers judge whether the node has caused it."""
-        shortage = self._shortage()
+        if isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
+            error = HostMemoryError(error.code)
+            reason = str(error)
         if self.evicted_memory:
-            shortage = Shortage.MEMORY
-            reason = (
-                f"its node ran out of memory (OOM), and ended this task, which used {format_size(self.evicted_memory)}"
-            )
-        elif isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
-            shortage = Shortage.MEMORY  # the kill has freed the memory, so no measurement shows this
-            reason = str(ExitError(error.code, "its node ran out of memory (OOM)"))
+            used = format_size(self.evicted_memory)
+            reason = f"its node ran out of memory (OOM), and ended this task, which used {used}"
         status = machine.failed(self.status, reason, self.controller.observed, self._clock.now())
-        status = replace(status, evicted_memory=self.evicted_memory)
-        self._set_status(replace(status, shortage=shortage, start_failed=isinstance(error, StartError)))
+        status = replace(status, shortage=self._shortage(), start_failed=isinstance(error, StartError))
+        if self.evicted_memory or isinstance(error, HostMemoryError):
+            # The kill has freed the memory, so no measurement shows the shortage.
+            status = replace(status, shortage=Shortage.MEMORY, is_host_oom=True, evicted_memory=self.evicted_memory)
+        self._set_status(status)
 
     def _report_delay(self, step: machine.Step, reason: str) -> None:
         """Log a temporary error. If it keeps the task from starting, also show it in the task's status."""

@@ -26,7 +26,8 @@ def outage_of_restart(spec: api.ServiceSpec, specs: Specs, tasks: Sequence[api.T
     if not (ports or opened or _addresses(spec)):
         return ""
     if plan.get("LacksRoom") and plan.get("Key") == ORDER_KEY:
-        return _announcement(spec, [f"{plan['Why']}. Add memory or a node, or try `order: {START_FIRST}`"])
+        advice = f"Add memory or a node. If a fresh task needs much less, write `order: {START_FIRST}`"
+        return _announcement(spec, [f"{plan['Why']}. {advice}"])
     if plan.get("LacksRoom"):
         return _announcement(spec, [f"{plan['Why']}. Add a node, or lower `{plan['Key']}`"])
     reasons = obstacles(spec, specs)

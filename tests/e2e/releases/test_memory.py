@@ -87,3 +87,14 @@ def test_score_goes_back_after_a_restart_of_the_daemon(shop: Shop, node: str) ->
     shop.cluster.start_daemons(node)
     wait_for("the new task is proved", lambda: scores_on(host) == [0])
     wait_for("the release has succeeded", lambda: shop.releases()[0]["State"] == "succeeded")
+
+
+@with_each_executor
+def test_service_update_loses_its_new_task_and_blames_no_limit(shop: Shop, node: str) -> None:
+    shop.deploy({"web": large("1", node)["web"] | {"mem_limit": "800m"}})
+    old = shop.running()
+    with little_memory(shop.cluster.host(node)):
+        shop.cluster.pyswarm("m1", "service", "update", "--no-resolve-image", "--env-add=A=2", "shop_web", check=False)
+        explanation = shop.cluster.pyswarm("m1", "service", "explain", "shop_web", check=False)
+        assert f"{node} ran out of memory, and killed the new task" in explanation
+        assert shop.running() == old

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 from core.errors import FailedPrecondition
-from core.linux.kernel_log import cgroups_with_oom_kills
+from core.linux.kernel_log import oom_kills
 from core.logs import logger
 from core.model import LogOptions, RunOptions, Task
 from core.settings.service import settings_of
@@ -187,7 +187,7 @@ class DockerContainers(ContainerTable):
         if state["OOMKilled"]:
             return OUT_OF_MEMORY
         # containerd can lose the kernel's OOM event, or send it after the exit, above all just after a start.
-        if any(container.id in cgroup for cgroup in await asyncio.to_thread(cgroups_with_oom_kills)):
+        if any(container.id in kill.victim for kill in await asyncio.to_thread(oom_kills)):
             return OUT_OF_MEMORY
         # The kernel's log omits frequent kills, and a daemon in a container may not read it.
         if state["ExitCode"] == _KILLED and not container.was_signalled and details["HostConfig"].get("Memory"):

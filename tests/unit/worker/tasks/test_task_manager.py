@@ -13,7 +13,7 @@ from tests.support.data.tasks import make_task
 from tests.support.fakes.clock import ManualClock
 from tests.support.fakes.fake_executor import FakeExecutor, Script
 from worker.executor.containers import StartError
-from worker.task_errors import ExitError, OutOfMemoryError, TaskError
+from worker.task_errors import ExitError, HostMemoryError, OutOfMemoryError, TaskError
 from worker.tasks.task_manager import RELEASE_LIMIT, RETRY_DELAY, TaskManager
 
 S = TaskState
@@ -58,6 +58,7 @@ class Watched:
         (StartError("cannot mount", 128), 0, ("", True)),
         (ExitError(137), 0, ("", False)),
         (OutOfMemoryError(137), 1 << 20, ("", False)),
+        (HostMemoryError(137), 1 << 20, (Shortage.MEMORY, False)),
         (OutOfMemoryError(137), 0, (Shortage.MEMORY, False)),
     ],
 )
@@ -68,6 +69,7 @@ async def test_failure_says_whether_the_host_lacked_memory_and_whether_the_start
     watched.manager.controller.start = AsyncMock(side_effect=error)
     status = await watched.until(S.FAILED)
     assert (status.shortage, status.start_failed) == expected
+    assert status.is_host_oom == bool(expected[0])
     assert status.err == ("task: non-zero exit (137): its node ran out of memory (OOM)" if expected[0] else str(error))
 
 

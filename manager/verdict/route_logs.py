@@ -7,11 +7,11 @@ from sys import intern, maxsize
 from weakref import WeakValueDictionary
 
 from core.clock import SECOND
-from core.model import Service
+from core.model import ReleasedService, Service
 from core.model.requests import LONGEST_PATH, RequestOutcome, SampledRequest
 from core.model.router_messages import RouterTraffic
 from core.settings.labels import STACK
-from core.settings.releases import ACTIVE, State
+from core.settings.releases import ACTIVE, Action, State
 from core.settings.service import settings_of
 from manager.queries.releases import releases_of, services_of
 from manager.state.store import View
@@ -63,12 +63,15 @@ def _unproved_periods(view: View, stack: str) -> list[range]:
     servers = {name for name, item in services_of(view, stack).items() if settings_of(item.spec).ready.ports}
     periods = []
     for release in releases_of(view, stack):
-        had_outage = any(
-            member.plan.has_outage for member in release.services if member.plan and member.name in servers
-        )
+        ended_at = release.ended_at or release.meta.updated_at
         if release.state in ACTIVE:
             periods.append(range(release.meta.created_at, maxsize))
-        elif release.state in (State.REVERTED, State.SUPERSEDED) or had_outage:
-            ended_at = release.ended_at or release.meta.updated_at
+        elif release.state in (State.REVERTED, State.SUPERSEDED):
             periods.append(range(release.meta.created_at, ended_at + _SWITCH_BACK))
+        elif any(_was_down(member) for member in release.services if member.name in servers):
+            periods.append(range(release.meta.created_at, ended_at))
     return periods
+
+
+def _was_down(member: ReleasedService) -> bool:
+    return member.action == Action.CREATE or (member.plan is not None and member.plan.has_outage)

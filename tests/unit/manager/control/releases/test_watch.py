@@ -59,8 +59,9 @@ def test_broken_path_is_named_in_the_evidence_but_not_in_the_cause():
     assert "orders" not in release.cause.message
 
 
-def test_announced_outage_of_the_last_release_is_not_counted_as_usual():
-    site = visited(app("db", "db:1", **STOP_FIRST))
+@pytest.mark.parametrize("before", [[app("db", "db:1", **STOP_FIRST)], []], ids=["restart", "first-start"])
+def test_outage_during_the_last_release_is_not_counted_as_usual(before):
+    site = visited(*before)
     site.send(web("web:1"), app("db", "db:2", **STOP_FIRST))
     visit(site, {"GET /": [ERROR] * 20})
     assert site.finish(2).state == State.SUCCEEDED

@@ -43,6 +43,8 @@ def of_memory_kills(view: View, service: Service, now: int) -> Iterator[Finding]
     failed = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.FAILED)
     killed = [task for task in failed if now - failed_at(task) < RECENT and lacked_host_memory(view, task)]
     killed = [task for task in killed if limits_of(TeamSpec(), task.spec).memory_bytes == limit]
+    if (mark := service.release) and not mark.is_revert:  # a later release has replaced the version that did not fit
+        killed = [task for task in killed if not task.is_unproved or failed_at(task) >= mark.at]
     if not killed:
         return
     task = max(killed, key=failed_at)

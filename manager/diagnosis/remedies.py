@@ -92,6 +92,7 @@ _KEYS_IN_FILE = {
 """The keys that replace these commands for a stack's service, because its next deployment would undo them."""
 _OUT_OF_MEMORY = Remedy("the service has no memory limit, so {host} probably lacks memory; to set one", _SET_MEMORY)
 _NODE_IS_FULL = Remedy("give {host} more memory, or limit the service to what the node can spare", _SET_MEMORY)
+_NEW_TASK_LACKS_MEMORY = "give {host} more memory; if the new task fits without the old one, use the order stop-first"
 _OOM = "(OOM)"
 _POWER_LOSS = "its host lost power or was restarted"
 _REMOVED = "was removed, but not by pyswarm"
@@ -300,7 +301,7 @@ def exceeded_default(view: View, task: Task) -> str:
 
 def lacked_host_memory(view: View, task: Task) -> bool:
     """Return whether the task was killed because its node lacked memory, and not for exceeding a limit."""
-    if _template(task) is _NODE_IS_FULL:
+    if _template(task) in (_NODE_IS_FULL, _NEW_TASK_LACKS_MEMORY):
         return True
     if _template(task) is not _OUT_OF_MEMORY:
         return False
@@ -309,7 +310,7 @@ def lacked_host_memory(view: View, task: Task) -> bool:
 
 def _template(task: Task) -> str | Remedy:
     if task.status.is_host_oom or task.status.evicted_memory:
-        return _NODE_IS_FULL
+        return _NEW_TASK_LACKS_MEMORY if task.is_unproved else _NODE_IS_FULL
     if was_stopped_by_engine(task):
         return _CHECK_THE_ENGINE
     if task.status.state is TaskState.COMPLETE and not task.status.err:

@@ -7,6 +7,7 @@ import pytest
 from core.model import Availability, NodeSpec, Shortage, TaskState
 from core.settings.ready import START_PERIOD
 from core.settings.releases import Cause, State
+from manager.diagnosis.kills import of_memory_kills
 from manager.dispatcher.assignments import NodeAssignments
 from manager.queries.tasks import is_live
 from tests.support.memory.releases import migration
@@ -83,7 +84,7 @@ def kill(site: Site, image: str) -> None:
     task = next(task for task in site.store.tasks() if task.spec.container.image == image and is_live(task))
     error = str(ExitError(137, "its node ran out of memory (OOM)"))
     status = replace(task.status, timestamp=site.now, state=TaskState.FAILED, err=error, shortage=Shortage.MEMORY)
-    site.report_status(task.node_id, task.id, status)
+    site.report_status(task.node_id, task.id, replace(status, is_host_oom=True))
 
 
 def test_kill_of_a_new_task_fails_the_release_with_this_cause():
@@ -92,6 +93,10 @@ def test_kill_of_a_new_task_fails_the_release_with_this_cause():
     release = site.finish(2)
     assert (release.state, release.cause.code) == (State.REVERTED, Cause.OUT_OF_MEMORY)
     assert "`order: stop-first`" in release.cause.message
+    (finding,) = of_memory_kills(site.store, site.named("web"), site.now)
+    assert "stop-first" in finding.remedy
+    site.deploy(app("web", "web:3"))
+    assert not list(of_memory_kills(site.store, site.named("web"), site.now))
 
 
 @pytest.mark.parametrize("new_task_fails", [False, True])

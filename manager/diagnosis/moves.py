@@ -9,7 +9,7 @@ from manager.orchestrator.moves import reason_to_replace
 from manager.queries.bindings import stays_with_data
 from manager.queries.conditions import serves
 from manager.queries.finding import Code, Finding, Severity, whole_seconds
-from manager.queries.last_servers import may_extend_grace
+from manager.queries.last_servers import has_extended_grace
 from manager.queries.nodes import end_of_silence, hostname_of, reports_engine_error
 from manager.queries.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
 from manager.queries.unnamed import has_unnamed_data
@@ -96,7 +96,7 @@ def _what_follows(view: View, task: Task, node: Node, now: int) -> str:
 
 def time_left(view: View, node: Node, silence: Silence, now: int) -> str:
     """Return for how long tasks wait for a node that is down, such as `for another 12s`."""
-    if node.status.relay_responds and may_extend_grace(view, node):
+    if has_extended_grace(view, node):
         part = "engine" if reports_engine_error(node) else "daemon"
         return f"as long as only the {part} of {hostname_of(node)} is silent"
     return f"for another {whole_seconds(max(0, end_of_silence(view, node, silence) - now))}"

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Availability, Cluster, Node, Silence
-from manager.queries.last_servers import may_extend_grace
+from manager.queries.last_servers import has_extended_grace
 from manager.queries.nodes import end_of_silence, is_silent
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers
@@ -69,6 +69,6 @@ def _end_of_wait(view: View, node: Node, now: int) -> int:
     if is_silent(node) and node.spec.availability is Availability.DRAIN:
         return now
     end = end_of_silence(view, node, node.status.silence)
-    if end <= now and node.status.relay_responds and may_extend_grace(view, node):
+    if end <= now and has_extended_grace(view, node):
         return now + _RECHECK
     return end

@@ -11,7 +11,7 @@ from manager.queries.bindings import stays_with_data
 from manager.queries.clients import has_active_version
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.impairments import hang_of, impairment_of
-from manager.queries.nodes import is_silent
+from manager.queries.nodes import is_silent, is_usable, reports_engine_error
 from manager.queries.tasks import is_live
 from manager.state.store import View
 
@@ -45,6 +45,13 @@ def may_need(view: View, task: Task, server: Task) -> bool:
     service = view.service(task.service_id)
     dependencies = service.spec.depends_on if service is not None else ()
     return any(item.service.lower() == server.service_name.lower() for item in dependencies)
+
+
+def has_extended_grace(view: View, node: Node) -> bool:
+    """Return whether the node's containers seem to run, and no task elsewhere could do better."""
+    if is_silent(node) and reports_engine_error(node) and not any(map(is_usable, view.nodes())):
+        return True
+    return node.status.relay_responds and may_extend_grace(view, node)
 
 
 def may_extend_grace(view: View, node: Node) -> bool:

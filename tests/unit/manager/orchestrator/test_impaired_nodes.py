@@ -10,6 +10,7 @@ from manager.diagnosis import Code, Severity, of_service
 from manager.diagnosis.cluster import of_managers, of_objects
 from manager.notifications.causes import problems_in
 from manager.queries.clients import is_reachable
+from manager.queries.tasks import is_live
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -128,6 +129,21 @@ def test_node_that_is_down_for_its_engine_is_not_described_as_a_silent_daemon(cl
     cluster.change_node("a", status=replace(cluster.node("a").status, relay_responds=True))
     (finding,) = of_objects(cluster.store, cluster.now)
     assert remedy in finding.remedy
+
+
+@pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
+def test_slow_engine_stops_no_task_until_another_node_accepts_tasks(cluster, mode):
+    for node_id in "bc":
+        cluster.miss_heartbeats(node_id)
+    web = cluster.deploy(spec(1 if mode is ServiceMode.REPLICATED else None, mode=mode))
+    (task,) = (task for task in cluster.tasks(web.id) if task.node_id == "a")
+    report(cluster, "a", engine_error="timeout")
+    cluster.reconnect("a")
+    cluster.wait(600)
+    assert serving(cluster, web) == "a"
+    cluster.reconnect("b")
+    cluster.wait(10)
+    assert not is_live(cluster.store.task(task.id))
 
 
 def test_hung_disk_of_an_unreachable_manager_gets_a_further_message_and_another_remedy(cluster):

@@ -73,7 +73,7 @@ def result_of(cluster: Cluster, container: Container) -> tuple[str, int]:
 
     def final_status() -> Any:
         status = cluster.api("m1").get(f"/tasks/{container.task_id}")["Status"]
-        return status if status["State"] != "running" else None
+        return status if status["State"] in ("complete", "failed", "shutdown", "rejected") else None
 
     status = wait_for("the task's end is reported", ignoring_errors(final_status))
     return status["State"], status["ContainerStatus"]["ExitCode"]

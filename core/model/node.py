@@ -7,7 +7,7 @@ from core.model.network import NetworkError
 from core.model.router_messages import RouteError
 from core.model.spec import NodeSpec
 from core.model.states import Role
-from core.model.status import ManagerStatus, NodeDescription, NodeStatus, PortError
+from core.model.status import ManagerStatus, NodeDescription, NodeStatus, PortError, ReportCode
 from core.model.tunnels import Tunnel
 from core.model.volume_messages import NodeVolumes
 
@@ -48,3 +48,8 @@ class Node:
     """The last times (ns) at which the node came back after missed heartbeats, oldest first."""
     engine_returned_at: int = 0
     """The last time (ns) at which the node came back after a failure of its engine."""
+
+    @property
+    def has_hung_disk(self) -> bool:
+        reports = self.description.reports if self.description else ()
+        return any(report.code == ReportCode.HUNG_DISK for report in reports)

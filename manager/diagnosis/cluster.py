@@ -12,7 +12,6 @@ from manager.diagnosis.route_check import RouteCheck
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
 from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind, about, subject_of
-from manager.queries.impairments import has_hung_disk
 from manager.routing.certificates.findings import of_gateway
 from manager.state.store import View
 from manager.storage.paths.advice import of_paths
@@ -57,7 +56,7 @@ def of_managers(nodes: Iterable[Node]) -> Iterator[Finding]:
     spare = reachable - (len(managers) // 2 + 1)
     effect = f"the cluster can lose {spare} more" if spare > 0 else "one more failure stops all changes"
     for node in lost:
-        repair = "repair its disk" if has_hung_disk(node) else "restart it"
+        repair = "repair its disk" if node.has_hung_disk else "restart it"
         yield Finding(
             Code.QUORUM,
             Severity.ERROR,

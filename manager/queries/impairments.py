@@ -28,11 +28,6 @@ def hang_of(node: Node | None) -> NodeReport | None:
     return report if report is not None and report.code != ReportCode.LARGE_PACKETS else None
 
 
-def has_hung_disk(node: Node) -> bool:
-    report = impairment_of(node)
-    return report is not None and report.code == ReportCode.HUNG_DISK
-
-
 def impairment_text(node: Node | None) -> str:
     """Return the impairment as a sentence without its subject; empty if the node has none."""
     report = impairment_of(node)

@@ -15,7 +15,6 @@ from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
 from core.ports import DATA_PATH_PORT
-from manager.queries.impairments import has_hung_disk
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_zero
@@ -149,7 +148,7 @@ def quorum_warnings(nodes: Collection[Node]) -> list[str]:
         return []
     if reachable == len(managers):
         return [_TWO_MANAGERS]
-    repair = "Repair the disks of" if any(has_hung_disk(node) for node in nodes if node.manager) else "Restart"
+    repair = "Repair the disks of" if any(node.has_hung_disk for node in nodes if node.manager) else "Restart"
     return [
         f"WARNING: {reachable} of {len(managers)} managers can be reached: one more failure stops all changes. "
         f"{repair} the unreachable managers, or remove them with `pyswarm node demote` and `pyswarm node rm` and "

@@ -65,23 +65,14 @@ class History:
         self._reset(version)
 
     def take(self, commit: Commit) -> None:
-        """A restored snapshot replaces the history with its own, which may be empty."""
+        """Add the commit's changes. A restored snapshot replaces the history with its own, which may be empty."""
         self.version = commit.index
         if commit.restored:
-            self._reset(commit.index)
-            self._begins_at = 0 if commit.history else NEVER
-            for saved in map(HistoryRing.FromString, commit.history):
-                rings = self._run_rings if saved.is_of_runs else self._rings
-                rings[KINDS[saved.kind]].restore(saved)
+            self._restore(commit)
         elif self._begins_at == NEVER:
             self._begins_at = commit.at
         for position, event in enumerate(commit.events):
-            if (watched := _watched(event)) is not None:
-                # If the entry consists of this object, its size saves the encoding of the object.
-                is_entry = len(commit.events) == 1 and watched is event and event.kind is not EventKind.DELETE
-                size = commit.size if is_entry else 0
-                rings = self._run_rings if _is_of_run(event) else self._rings
-                rings[type(event.object)].add((commit.index, position), commit.at, watched, size)
+            self._add(commit, position, event)
 
     def compress(self) -> None:
         """Compress at most one block of older changes, so that the caller is not delayed for long."""
@@ -117,6 +108,23 @@ class History:
     def _rings_of(self, kinds: Iterable[Kind], with_runs: bool = True) -> list["_Ring"]:
         groups = (self._rings, self._run_rings) if with_runs else (self._rings,)
         return [rings[kind] for kind in kinds for rings in groups if kind in rings]
+
+    def _add(self, commit: Commit, position: int, event: Event) -> None:
+        watched = _watched(event)
+        if watched is None:
+            return
+        # If the entry consists of this object, its size saves the encoding of the object.
+        is_entry = len(commit.events) == 1 and watched is event and event.kind is not EventKind.DELETE
+        size = commit.size if is_entry else 0
+        rings = self._run_rings if _is_of_run(event) else self._rings
+        rings[type(event.object)].add((commit.index, position), commit.at, watched, size)
+
+    def _restore(self, commit: Commit) -> None:
+        self._reset(commit.index)
+        self._begins_at = 0 if commit.history else NEVER
+        for saved in map(HistoryRing.FromString, commit.history):
+            rings = self._run_rings if saved.is_of_runs else self._rings
+            rings[KINDS[saved.kind]].restore(saved)
 
     def _reset(self, version: int) -> None:
         self._rings = {kind: _Ring(kind, version, self._kept, self._size) for kind in ALL_KINDS}

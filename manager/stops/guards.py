@@ -350,6 +350,10 @@ def _may_get_node(stop: Stop, task: Task) -> bool:
     view = stop.view
     if is_being_released(view, stop.service) or any(map(may_return_soon, view.nodes())):
         return True
+    return _awaits_scheduler(view, task)
+
+
+def _awaits_scheduler(view: View, task: Task) -> bool:
     return task.status.state is TaskState.PENDING and fits_any_node(view, task)
 
 
@@ -375,10 +379,18 @@ def _restarting_slots(stop: Stop) -> Iterator[Slot]:
 
 
 def _is_restarting(view: View, tasks: Sequence[Task]) -> bool:
-    """Return whether no task of a slot serves, but one is on its way. One without a node or memory is not."""
+    """Return whether no task of a slot serves, but one is on its way. One without room or memory is not."""
     if any(serves(view, task) or is_added_before_stops(view, task) for task in tasks):
         return False
-    wanted = (task for task in tasks if is_wanted(task) and not is_unplaceable(task))
+    wanted = (task for task in tasks if is_wanted(task) and not _lacks_room(view, task))
     return any(
         is_dead(task) or condition_of(view, task) in (Condition.STARTING, Condition.UNHEALTHY) for task in wanted
     )
+
+
+def _lacks_room(view: View, task: Task) -> bool:
+    """Return whether the task has no node, and will not get the room of a task of its slot that is stopping."""
+    if not is_unplaceable(task) or _awaits_scheduler(view, task):
+        return False
+    stopping = (other for other in neighbours(view, task) if not is_wanted(other) and not is_dead(other))
+    return not any(could_replace(view, task, other) for other in stopping)

@@ -4,8 +4,10 @@ import asyncio
 import os
 import signal
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
+from core.faults import keep_running
 from core.linux.priority import protect_from_oom_killer
 from core.linux.systemd import reserve_for_router
 from core.model import ContainerStatus
@@ -16,7 +18,7 @@ async def supervise(proxy: Proxy, task_id: str, router: ContainerStatus, ended: 
     """Wait until the container has ended. Return why it was killed; empty if it was not."""
     protect_from_oom_killer(router.pid)
     await asyncio.to_thread(reserve_for_router, router.pid, router.container_id)
-    hung = asyncio.create_task(proxy.until_hung(task_id))
+    hung = asyncio.create_task(keep_running("the probing of the router", partial(proxy.until_hung, task_id)))
     try:
         await asyncio.wait((hung, ended), return_when=asyncio.FIRST_COMPLETED)
     finally:

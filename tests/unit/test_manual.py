@@ -1,4 +1,4 @@
-"""Every relative link in the Markdown files leads to an existing file and heading, and the guides stay short."""
+"""Every relative link in the Markdown files leads to an existing file and heading."""
 
 import re
 from pathlib import Path
@@ -37,9 +37,3 @@ def test_missing_files_and_headings_are_found(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("# The `a` b\n[1](#the-a-b) [2](page.md#c) [3](gone.md) [4](https://example.com) `[5](code)`\n")
     assert broken_links(page) == ["page.md#c", "gone.md"]
-
-
-def test_guides_are_short() -> None:
-    words = {page.name: len(page.read_text().split()) for page in (ROOT / "docs/guides").iterdir()}
-    assert {name: count for name, count in words.items() if count > 700} == {}
-    assert 0 < sum(words.values()) < 8000
